@@ -8,5 +8,7 @@ export function machineClock(): number {
 
 /** Converts a date (ms since 1970) to the time of machineClock(). */
 export function onMachineClock(date: number): number {
-  return date - Date.now() + machineClock();
+  // If this process is interrupted between the two clocks, the result is too late. So take the earliest of some results.
+  const convert = (): number => date - Date.now() + machineClock();
+  return Math.min(convert(), convert(), convert());
 }

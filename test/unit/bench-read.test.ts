@@ -51,6 +51,20 @@ test('the log of Patroni shows when Patroni was asked for a switchover', () => {
   assert.deepEqual(patroniRequests(log), [Date.UTC(2026, 0, 2, 3, 4, 5, 789)]);
 });
 
+test('a date is converted correctly even if the process is interrupted while it reads the clocks', (t) => {
+  const now = Date.now.bind(Date);
+  const date = now();
+  const expected = onMachineClock(date);
+  const interrupted = (): number => {
+    const read = now();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    return read;
+  };
+  t.mock.method(Date, 'now', interrupted, { times: 1 });
+  const error = onMachineClock(date) - expected;
+  assert.ok(Math.abs(error) < 2, `the converted time is wrong by ${error} ms`);
+});
+
 test('a date is converted to a time of machineClock()', () => {
   const before = machineClock();
   const at = onMachineClock(Date.now());

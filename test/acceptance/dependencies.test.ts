@@ -88,8 +88,8 @@ describe('a daemon whose dependency fails', () => {
   });
 
   it('while PgBouncer is down, the proxy continues to run, and a restarted PgBouncer leads to the primary', async () => {
-    await cluster.service('app01', 'stop', 'pgbouncer');
     const mark = await cluster.logMark('app01', 'pgcm-proxy');
+    await cluster.service('app01', 'stop', 'pgbouncer');
     await eventually(
       async () =>
         (await cluster.logSince('app01', 'pgcm-proxy', mark)).some((l) =>

@@ -54,8 +54,10 @@ describe('what Pacemaker learns about the members', () => {
     const entitled = await promotable();
     const other = entitled === pg02 ? pg03 : pg02;
     await entitled.sends('data-status', 'STREAMING|SYNC');
-    assert.deepEqual([other.sent('score'), other.sent('data-status')], ['-INFINITY', 'STREAMING|ASYNC']);
-    for (const member of cluster.members) assert.equal(member.sent('state'), 'running');
+    // Each member sends each value separately, so the values arrive in any order.
+    await other.sends('data-status', 'STREAMING|ASYNC');
+    assert.equal(other.sent('score'), '-INFINITY');
+    for (const member of cluster.members) await member.sends('state', 'running');
   });
 
   it('after a restart of Pacemaker, the unchanged values are sent again', async () => {

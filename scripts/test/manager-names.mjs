@@ -8,22 +8,21 @@ const managers = [
   {
     folder: 'src/cluster/pacemaker/',
     terms: /pacemaker|corosync|\bcrm_\w+|crmadmin|crmsh|cibadmin|\bCIB\b|\bpcs\b/i,
-    // The command cluster-config works only with Pacemaker. orders.ts connects Pacemaker's orders with the rest of pgcm.
-    alsoIn: ['src/cli/cluster-config.ts', 'src/cli/commands.ts', 'src/cli/orders.ts'],
+    alsoIn: [],
   },
   {
     folder: 'src/cluster/patroni/',
     terms: /patroni/i,
-    // These files check the relations between Patroni's options, and the format of Patroni's URLs. The help text of
-    // `pgcm supervise` says on which hosts this command runs with Patroni.
-    alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts', 'src/cli/commands.ts'],
+    // These files check the relations between Patroni's options, and the format of Patroni's URLs.
+    alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts'],
   },
 ];
 
 /** Names of options and events. Users know them, so they may be used everywhere. */
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
-const allowed = ['src/cluster/registry.ts', 'src/config/options.ts'];
+/** The list of cluster managers, and the declarations of the options and commands with their help texts. */
+const allowed = ['src/cluster/registry.ts', 'src/config/options.ts', 'src/cli/commands.ts'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];
 const files = filesBelow(inRepository('src'))

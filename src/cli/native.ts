@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import type { NativeOptions } from '../cluster/native/native.js';
+import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
 import { parseAddress, type Address } from '../domain/address.js';
 import type { ListedMember } from '../domain/coordination.js';
@@ -14,10 +14,12 @@ import { memberRegistration } from '../etcd/stores/coordination-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
 import type { NodeApi } from '../domain/node-api.js';
 import { nodeApi, type ClientIdentity } from '../grpc/client.js';
+import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { ifExists, makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
+import { askStandby } from '../postgres/server/primary-wal.js';
 import { ownAddresses } from '../setup/host.js';
 import { PostgresServer } from '../postgres/server/server.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
@@ -46,12 +48,12 @@ interface NativeSurroundings {
   readonly log: Log;
 }
 
-/** Everything that the native cluster manager works with. */
+/** Everything that a cluster manager needs to run PostgreSQL on this host. */
 export async function nativeOptions(
   config: NativeConfig,
   etcd: Etcd,
   { identity, tls, vitals, log }: NativeSurroundings,
-): Promise<NativeOptions> {
+): Promise<LocalParts> {
   const self = await thisMember(config);
   const options = serverOptions(config);
   const stateDirectory = config['agent-state-dir'];
@@ -66,10 +68,8 @@ export async function nativeOptions(
   };
   return {
     self,
-    director:
-      config['cluster-manager'] === 'native'
-        ? undefined
-        : (await import('./orders.js')).orders(config, options, etcd, self, log),
+    listen,
+    askStandby: (member, signal) => askStandby(options, member, signal),
     server: new PostgresServer(options, log),
     local: (onEnd) => new LocalRoleReader(local, onEnd),
     replication: new PostgresReplication(local),

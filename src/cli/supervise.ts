@@ -49,9 +49,11 @@ export const run: Command<'supervise'> = async (given) => {
   const etcd = await openEtcd(config, log, etcdTls);
   const identity = { tls: apiTls, token: config['api-token'] || undefined };
   const vitals = new Vitals();
-  const manager = await createManager(config, log, () =>
-    nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, log }),
-  );
+  const manager = await createManager(config['cluster-manager'], {
+    config,
+    log,
+    parts: () => nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, log }),
+  });
   const masterKey = config['etcd-postgres-master-key'];
   const common: Common = {
     manager,

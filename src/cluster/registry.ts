@@ -1,39 +1,37 @@
+// The rest of pgcm gets its cluster manager from this file. A process loads only the cluster manager that it uses.
 import type { ClusterManager } from '../domain/cluster.js';
 import type { Log } from '../domain/log.js';
-import type { NativeOptions } from './native/native.js';
+import type { ClusterConfig } from './pacemaker/cluster-config.js';
+import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
 import type { PatroniConfig } from './patroni/patroni.js';
 
-type Create<C> = (config: C, log: Log, parts: NativeParts) => Promise<ClusterManager>;
-
-/**
- * All cluster managers. To add a cluster manager, add a folder beside this file, and one entry to this list. A process
- * loads only the code of the cluster manager that it uses.
- */
+/** To add a cluster manager, add a folder beside this file, and one line to this list. */
 const managers = {
-  pacemaker: async (config, _log, parts) => {
-    const { Pacemaker } = await import('./pacemaker/pacemaker.js');
-    if (config['pacemaker-agent'] !== 'pgcm') return new Pacemaker(config);
-    const { Native } = await import('./native/native.js');
-    return new Pacemaker(config, new Native(await parts()).builtIn);
-  },
-  patroni: async (config, log) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
-  native: async (_config, _log, parts) => new (await import('./native/native.js')).Native(await parts()),
-} satisfies { pacemaker: Create<PacemakerConfig>; patroni: Create<PatroniConfig>; native: Create<object> };
+  pacemaker: async ({ config, parts }) => (await import('./pacemaker/pacemaker.js')).create(config, parts),
+  patroni: async ({ config, log }) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
+  native: async ({ parts }) => new (await import('./native/native.js')).Native(await parts()),
+} satisfies Record<string, (given: Given) => Promise<ClusterManager>>;
 
-/** The parts that only the native cluster manager needs. */
-type NativeParts = () => Promise<NativeOptions>;
+/** What a cluster manager needs if pgcm itself runs PostgreSQL on this host. */
+export type LocalParts = OwnAgentParts;
 
-type ManagerName = keyof typeof managers;
+interface Given {
+  readonly config: PacemakerConfig & OwnAgentConfig & PatroniConfig;
+  readonly log: Log;
+  readonly parts: () => Promise<LocalParts>;
+}
 
-/** The options of all cluster managers, and the option that chooses one of them. */
-type ManagerConfig = PacemakerConfig & PatroniConfig & { readonly 'cluster-manager': ManagerName };
+export function createManager(name: keyof typeof managers, given: Given): Promise<ClusterManager> {
+  return managers[name](given);
+}
 
 /** For commands that use Pacemaker unless another cluster manager is configured. */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);
 }
 
-export function createManager(config: ManagerConfig, log: Log, native: NativeParts): Promise<ClusterManager> {
-  return managers[config['cluster-manager']](config, log, native);
+/** The output of `pgcm cluster-config`. Only Pacemaker needs such a configuration. */
+export async function clusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
+  return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, signal);
 }

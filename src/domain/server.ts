@@ -5,6 +5,14 @@ export interface Upstream extends Located {
   readonly port: number;
 }
 
+/** What a standby says about its data. */
+export interface StandbyData {
+  readonly system: string;
+  readonly timeline: number;
+  /** How far it has replayed WAL. */
+  readonly position: bigint;
+}
+
 /**
  * What is in the data directory of this member, and which processes use it.
  *

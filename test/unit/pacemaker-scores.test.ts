@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parseOrder } from '../../src/cluster/pacemaker/agent-socket.js';
-import { createFirstRecord, type StandbyData } from '../../src/cluster/pacemaker/first-record.js';
+import { createFirstRecord } from '../../src/cluster/pacemaker/first-record.js';
+import type { StandbyData } from '../../src/domain/server.js';
 import { rate, type Situation } from '../../src/cluster/pacemaker/scores.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
 import { PgcmError } from '../../src/domain/errors.js';

@@ -7,23 +7,25 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { packageFile } from '../../util/package-root.js';
 
+/** The options of `pgcm cluster-config`. */
 export interface ClusterConfig {
-  /** The program that will read the configuration. */
-  readonly tool: 'crm' | 'pcs';
-  /** The name of the promotable clone. */
-  readonly resource: string;
-  readonly memberCount: number;
-  readonly parameters: readonly AgentParameter[];
-  readonly startTimeout: Milliseconds;
-  readonly fencing: boolean;
+  readonly 'cluster-tool': 'crm' | 'pcs';
+  readonly 'cluster-members': readonly string[];
+  readonly 'pacemaker-resource': string;
+  readonly 'postgres-data-dir': string;
+  readonly 'agent-socket': string;
+  readonly 'agent-rebuild': boolean;
+  readonly 'agent-start-timeout': Milliseconds;
+  readonly 'no-fencing': boolean;
 }
 
 const READING: Milliseconds = 5_000;
 
 /** Creates the configuration of Pacemaker for pgcm's own resource agent from templates/cluster.TOOL.template. */
 export async function renderClusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
-  const path = packageFile('templates', `cluster.${config.tool}.template`);
-  const clone = cloneId(config.resource);
+  const parameters = agentParameters(config);
+  const path = packageFile('templates', `cluster.${config['cluster-tool']}.template`);
+  const clone = cloneId(config['pacemaker-resource']);
   const template = await readTemplate(path, signal);
   const render = Handlebars.create().compile<unknown>(template, {
     noEscape: true,
@@ -34,10 +36,10 @@ export async function renderClusterConfig(config: ClusterConfig, signal: AbortSi
     Clone: clone,
     // The clone and the primitive need different names.
     Primitive: clone === 'pgsql' ? 'pgsql-member' : 'pgsql',
-    MemberCount: String(config.memberCount),
-    Parameters: config.parameters.map(({ name, value }) => ({ Name: name, Value: value })),
-    StartTimeout: `${Math.ceil(config.startTimeout / 1_000)}s`,
-    Fencing: config.fencing,
+    MemberCount: String(config['cluster-members'].length),
+    Parameters: parameters.map(({ name, value }) => ({ Name: name, Value: value })),
+    StartTimeout: `${Math.ceil(config['agent-start-timeout'] / 1_000)}s`,
+    Fencing: !config['no-fencing'],
   });
 }
 
@@ -54,14 +56,6 @@ async function readTemplate(path: string, signal: AbortSignal): Promise<string> 
   });
 }
 
-/** The options that become parameters of the resource agent. */
-export interface AgentSettings {
-  readonly 'cluster-members': readonly string[];
-  readonly 'postgres-data-dir': string;
-  readonly 'agent-socket': string;
-  readonly 'agent-rebuild': boolean;
-}
-
 /** One parameter of the resource agent ocf:pgcm:postgresql. */
 interface AgentParameter {
   readonly name: string;
@@ -73,7 +67,7 @@ interface AgentParameter {
  * characters are allowed in each value.
  * @throws PgcmError `usage` with a list of the problems
  */
-export function agentParameters(settings: AgentSettings): readonly AgentParameter[] {
+function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
   const paths = (['postgres-data-dir', 'agent-socket'] as const)
     .filter((name) => !/^\/[A-Za-z0-9._/+@-]*$/.test(settings[name]))
     .map((name) => {

@@ -1,12 +1,5 @@
 import type { EntitlementStore } from '../../domain/entitlement.js';
-
-/** What a standby says about its data. */
-export interface StandbyData {
-  readonly system: string;
-  readonly timeline: number;
-  /** How far it has replayed WAL. */
-  readonly position: bigint;
-}
+import type { StandbyData } from '../../domain/server.js';
 
 export interface FirstRecordOptions {
   readonly member: string;

@@ -18,6 +18,7 @@ import { ClusterPoller } from './cluster-poller.js';
 import { readCrmMon, topologyOf, type CrmMon } from './crm-mon.js';
 import { Moves, movesAmong } from './moves.js';
 import { obstaclesOf } from './obstacles.js';
+import type { OwnAgentConfig, OwnAgentParts } from './own-agent.js';
 import { IDLE, PacemakerTools, settledState } from './tools.js';
 
 /** The options of pgcm that this cluster manager needs. */
@@ -210,4 +211,14 @@ export class Pacemaker implements ClusterManager {
   async dataDirectory(signal: AbortSignal): Promise<string | undefined> {
     return this.#agent.dataDirectory(await this.#mon(signal), signal);
   }
+}
+
+/** @param parts called only if the cluster uses pgcm's own resource agent */
+export async function create(
+  config: PacemakerConfig & OwnAgentConfig,
+  parts: () => Promise<OwnAgentParts>,
+): Promise<Pacemaker> {
+  if (config['pacemaker-agent'] !== 'pgcm') return new Pacemaker(config);
+  const { nativeUnderPacemaker } = await import('./own-agent.js');
+  return new Pacemaker(config, nativeUnderPacemaker(config, await parts()).builtIn);
 }

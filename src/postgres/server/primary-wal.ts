@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import type { TimelineSwitch } from '../../domain/postgres.js';
-import type { Upstream } from '../../domain/server.js';
+import type { StandbyData, Upstream } from '../../domain/server.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { execOk } from '../../util/exec.js';
 import { WRITTEN_TIMELINE } from '../client/connection.js';
@@ -93,6 +93,27 @@ export async function readWalParts(
     parts: `json_build_array(${read.join(', ')})`,
   });
   return answer.parts.map((part) => part ?? undefined);
+}
+
+const standbyData = z.object({
+  system: z.string().regex(/^\d+$/),
+  timeline: z.int().positive(),
+  position: z.string().regex(/^\d+$/).nullable(),
+});
+
+/** @throws PgcmError if the member does not answer, or is not a standby */
+export async function askStandby(
+  options: ServerOptions,
+  member: Upstream,
+  signal: AbortSignal,
+): Promise<StandbyData> {
+  const { position, ...data } = await askMember(options, member, standbyData, signal, {
+    system: '(SELECT system_identifier::text FROM pg_control_system())',
+    timeline: '(SELECT timeline_id FROM pg_control_checkpoint())',
+    position: `CASE WHEN pg_is_in_recovery() THEN (pg_last_wal_replay_lsn() - '0/0')::text END`,
+  });
+  if (position === null) throw new PgcmError('refused', `${member.name} is not a standby`);
+  return { ...data, position: BigInt(position) };
 }
 
 /**

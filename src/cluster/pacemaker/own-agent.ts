@@ -1,0 +1,54 @@
+import type { Socket } from 'node:net';
+import { parseAddress } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { StandbyData, Upstream } from '../../domain/server.js';
+import { untilAborted } from '../../util/deadline.js';
+import { Native, type NativeOptions } from '../native/native.js';
+import { createFirstRecord } from './first-record.js';
+import { Orders } from './orders.js';
+import { whyUnfit, type Settings } from './parameters.js';
+import { Scores } from './scores.js';
+
+export interface OwnAgentConfig extends Settings {
+  readonly 'agent-socket': string;
+}
+
+export interface OwnAgentParts extends NativeOptions {
+  /** @throws PgcmError if the member does not answer, or is not a standby */
+  readonly askStandby: (member: Upstream, signal: AbortSignal) => Promise<StandbyData>;
+  readonly listen: (
+    address: string,
+    onConnection: (socket: Socket) => void,
+    signal: AbortSignal,
+  ) => Promise<{ close(): void }>;
+}
+
+/**
+ * With pgcm's own resource agent, the native cluster manager runs PostgreSQL, and Pacemaker gives the orders.
+ * @throws PgcmError `usage` if cluster-members does not contain this member
+ */
+export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentParts): Native {
+  const { self, record: store, log } = parts;
+  const member = self.name;
+  const addresses = new Map(config['cluster-members'].map((entry) => entry.split('=') as [string, string]));
+  if (!addresses.has(member)) {
+    const text =
+      `cluster-members does not contain this node, ${member}. It must list all members as NAME=ADDRESS, with their names ` +
+      'in Pacemaker. If Pacemaker has another name for this node (crm_node --name), set member-name to it';
+    throw new PgcmError('usage', text);
+  }
+  const ask = (name: string, signal: AbortSignal): Promise<StandbyData> =>
+    parts.askStandby({ name, address: parseAddress(addresses.get(name) ?? ''), port: self.port }, signal);
+  const director = new Orders({
+    ...{ member, log, scores: new Scores(log) },
+    listen: async (onConnection, signal) => {
+      const listening = await parts.listen(`unix:${config['agent-socket']}`, onConnection, signal);
+      await untilAborted(signal);
+      listening.close();
+    },
+    whyUnfit: (parameters) => whyUnfit(config, parameters),
+    createRecord: (instances, signal) =>
+      createFirstRecord({ member, members: [...addresses.keys()], instances, ask, store }, signal),
+  });
+  return new Native({ ...parts, director });
+}

@@ -1,5 +1,5 @@
 /**
- * Finds out what clients wait for during a switchover, from the logs of `pgcm failover` and of the daemons. Pure
+ * Uses the logs of `pgcm failover` and of the daemons to show why clients wait during a switchover. Pure
  * functions.
  */
 import { onMachineClock } from './clock.js';
@@ -22,17 +22,17 @@ export interface Milestones {
   readonly started: number;
   /** The last acknowledged write before the stall. The stall is the longest time without an acknowledged write. */
   readonly stalled: number;
-  /** The step `pause` of the command ended. */
+  /** `pgcm failover` finished its `pause` step. */
   readonly paused?: number;
   /** The cluster manager was asked to move the primary. */
   readonly moveIssued?: number;
-  /** The new primary accepted a write of the prober, a program that tries to write there every few milliseconds. */
+  /** The new primary accepted its first write. A test client (the prober) checks this every few milliseconds. */
   readonly writable?: number;
   /** The new primary was published in etcd. */
   readonly published?: number;
   /** The last proxy had redirected its PgBouncer to the new primary. */
   readonly applied?: number;
-  /** The command began to let the clients continue. */
+  /** `pgcm failover` began to resume the clients. */
   readonly released?: number;
   /** The first PgBouncer resumed. */
   readonly resumed?: number;
@@ -88,8 +88,8 @@ function defined<T extends object>(value: { [K in keyof T]: T[K] | undefined }):
 }
 
 /**
- * The time from each known milestone to the next known milestone in milestoneOrder. Negative if the next milestone was
- * reached first.
+ * Returns the time from each milestone to the next one in milestoneOrder. Missing milestones are skipped. A time is
+ * negative if the two events happened in the opposite order.
  */
 export function intervals(milestones: Milestones): Map<string, number> {
   const known = milestoneOrder.filter((name) => milestones[name] !== undefined);
@@ -101,7 +101,7 @@ export function intervals(milestones: Milestones): Map<string, number> {
   );
 }
 
-/** The milestones, and the log lines of the command and the daemons until shortly after the stall. Sorted by time. */
+/** Lists the milestones and all log lines in time order. The list ends shortly after clients can write again. */
 export function events(result: SwitchResult): string[] {
   const milestones = milestonesOf(result);
   const seen: Moment[] = [

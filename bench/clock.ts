@@ -8,7 +8,7 @@ export function machineClock(): number {
 
 /** Converts a date (ms since 1970) to the time of machineClock(). */
 export function onMachineClock(date: number): number {
-  // If this process is interrupted between the two clocks, the result is too late. So take the earliest of some results.
+  // A delay between reading the two clocks makes the result too large. So convert three times, and use the minimum.
   const convert = (): number => date - Date.now() + machineClock();
   return Math.min(convert(), convert(), convert());
 }

@@ -74,8 +74,8 @@ function psql(playground: Playground, node: string, database: string, query: str
 }
 
 /**
- * @returns the address of the server to which PgBouncer on this host connects a new client. If that server is a
- * standby, the text `a standby`. If the connection fails, the error message
+ * @returns the address of the server to which PgBouncer on this host connects a new client. Returns `a standby` if that
+ * server is a standby. Returns the error message if the connection fails.
  */
 export async function serverBehindPgbouncer(
   playground: Playground,
@@ -87,13 +87,13 @@ export async function serverBehindPgbouncer(
   return status === 0 ? stdout.trim() : stderr.trim();
 }
 
-/** Lets an old primary start again as a standby, and waits until the cluster is complete. */
+/** Lets an old primary start again as a standby, and waits until the cluster is healthy. */
 export async function repairCluster(playground: Playground, signal: AbortSignal): Promise<void> {
   await rejoin(playground);
   await waitUntilHealthy(playground, signal);
 }
 
-/** Waits until the cluster is complete again. @throws if it does not recover by itself in time */
+/** Waits until the cluster is healthy again. @throws if it does not recover by itself in time */
 export function waitUntilHealthy(
   playground: Playground,
   signal: AbortSignal,
@@ -103,9 +103,9 @@ export function waitUntilHealthy(
 }
 
 /**
- * Repeats the check until nothing is missing. After each check, pauses for at least as long as the check took, so that
- * the checks do not slow the cluster down.
- * @throws if something is still missing after withinMs
+ * Calls `check` repeatedly until it reports that the whole cluster works. After each check, pauses for at least as long
+ * as the check took, so that the checks do not slow the cluster down.
+ * @throws if `check` still reports a problem after withinMs
  */
 export async function waitUntilNothingMissing(
   check: () => Promise<Missing>,

@@ -1,4 +1,4 @@
-/** What `pgcm supervise` and `pgcm proxy` logged on all hosts during a run. */
+/** Reads what `pgcm supervise` and `pgcm proxy` logged on all hosts during a benchmark run. */
 import type { Playground } from '../playground/client.js';
 import type { DaemonName } from '../playground/clusters/kind.js';
 import { onMachineClock } from './clock.js';
@@ -7,7 +7,7 @@ import { readLogLine, type FailoverRun, type LogLine } from './failover-command.
 export interface DaemonLine extends LogLine {
   readonly host: string;
   readonly daemon: DaemonName;
-  /** Time of machineClock(). It can be 1 ms wrong, because the log has whole milliseconds. */
+  /** When the line was logged, on machineClock(). It can be off by 1 ms, because the log has whole milliseconds. */
   readonly at: number;
 }
 
@@ -18,7 +18,7 @@ export interface DaemonLine extends LogLine {
 const lastLines = '2000';
 const roundingMs = 1;
 
-/** What the daemons logged between the start and the end of the command, sorted by time. */
+/** Returns what the daemons logged between `started` and `ended`, sorted by time. */
 export async function daemonLines(
   playground: Playground,
   { started, ended }: Pick<FailoverRun, 'started' | 'ended'>,
@@ -46,9 +46,10 @@ export async function daemonLines(
 }
 
 /**
- * When Patroni was asked to move the primary, according to Patroni's log on the old primary. The time in the log of
- * `supervise` would be too early: `supervise` first logs the move, then waits until the standby has received all WAL,
- * and only then asks Patroni. The result is undefined if there is no Patroni, or if Patroni was not asked.
+ * Returns the time at which Patroni was asked to move the primary, according to Patroni's log on the old primary. The
+ * time in the log of `supervise` would be too early: `supervise` first logs the move, then waits until the standby has
+ * received all WAL, and only then asks Patroni. The result is undefined if there is no Patroni, or if Patroni was not
+ * asked.
  */
 export async function patroniAskedAt(
   playground: Playground,
@@ -68,9 +69,9 @@ export function patroniRequests(log: string): readonly number[] {
 }
 
 /**
- * When Pacemaker was asked to move the primary. This time comes from the log of `supervise`, not from the log of
- * `pgcm failover`. So the time that `pgcm failover` needs to reach `supervise` counts as overhead of pgcm, not as time
- * of Pacemaker.
+ * Returns the time at which the cluster manager was asked to move the primary. This time comes from the log of
+ * `supervise`, not from the log of `pgcm failover`. So the time that `pgcm failover` needs to reach `supervise` counts
+ * as overhead of pgcm.
  */
 export function moveIssuedAt(lines: readonly DaemonLine[], target: string): number | undefined {
   return lines.find(

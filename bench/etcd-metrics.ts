@@ -20,7 +20,7 @@ export function parseMetrics(text: string): Metrics {
   );
 }
 
-/** The sum of all values of this metric that have all these labels, for example `grpc_method="Txn"`. */
+/** Adds up the values of a metric. A value counts only if it has all given labels, such as `grpc_method="Txn"`. */
 export function sumOf(metrics: Metrics, name: string, ...labels: readonly string[]): number {
   let sum = 0;
   for (const [series, value] of metrics) {

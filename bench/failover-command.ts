@@ -2,7 +2,7 @@ import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';
 import { machineClock } from './clock.js';
 
-/** A `pgcm failover` that has ended. Times are those of machineClock(). */
+/** The result of one run of `pgcm failover`. All times come from machineClock(). */
 export interface FailoverRun {
   readonly node: string;
   readonly status: number;

@@ -10,11 +10,11 @@ export const faultNames = ['power', 'postgres', 'cut'] as const;
 export type FaultName = (typeof faultNames)[number];
 
 export interface Fault {
-  /** Description for people. */
+  /** Describes the failure in the output of the benchmark. */
   readonly words: string;
   /** Prepares the failure. The preparation may take time. @returns a function that causes the failure immediately */
   prepare(playground: Playground, primary: HostStatus): Promise<() => Promise<void>>;
-  /** What an administrator has to do before the node can rejoin the cluster. */
+  /** Repairs the host as an administrator would, so that the node can rejoin the cluster. */
   repairHost(playground: Playground, lost: HostStatus, signal: AbortSignal): Promise<void>;
 }
 
@@ -60,8 +60,8 @@ export async function restore(
 }
 
 /**
- * Starts a shell on the host beforehand. Starting the shell at the moment of the failure would make the figures
- * inexact.
+ * Returns a function that kills the postmaster. The shell that sends the signal starts in advance, so that its startup
+ * time is not measured.
  */
 async function killPostmaster(playground: Playground, { name }: HostStatus): Promise<() => Promise<void>> {
   const pidFile = `${playground.postgres.data}/postmaster.pid`;
@@ -86,8 +86,8 @@ async function killPostmaster(playground: Playground, { name }: HostStatus): Pro
 }
 
 /**
- * If the cluster fences hosts, waits until this host was fenced. If the host were started earlier, the cluster would
- * power the host off again.
+ * Waits until the host has been fenced. If the host were started earlier, fencing would power it off again. Returns
+ * immediately in a cluster without fencing.
  */
 async function untilFenced(playground: Playground, node: string, signal: AbortSignal): Promise<void> {
   if (!playground.cluster.fences) return;

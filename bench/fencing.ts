@@ -5,8 +5,8 @@ import type { Playground } from '../playground/client.js';
 const lastLines = '5000';
 
 /**
- * The time from Pacemaker's decision to fence a host until the power switch confirmed that the host is off, in ms.
- * undefined if the host was not fenced. Only the node that coordinates Pacemaker logs the decision and the
+ * Returns the time from Pacemaker's decision to fence a host until the power switch confirmed that the host is off, in
+ * ms. Returns undefined if the host was not fenced. Only the node that coordinates Pacemaker logs the decision and the
  * confirmation. Any node can be the coordinator, so all logs are read.
  *
  * @param nodes all Postgres nodes that are on

@@ -1,4 +1,4 @@
-/** The figures of one switchover, and of several together. Pure functions. */
+/** Calculates the results of one switchover, and summarises several switchovers. Pure functions. */
 import { longestGap, longestWait, lostAndDoubt, slowestRate, spread, type Spread } from './measure.js';
 import type { Target } from './records.js';
 import { clientsOf, type SwitchResult } from './switch.js';
@@ -41,7 +41,7 @@ export const isNode: Match = ({ name }) => name.startsWith('pg');
 export const isApp: Match = (target) => !isNode(target);
 export const everyTarget: Match = () => true;
 
-/** The figures of the clients whose PgBouncer matches. */
+/** Calculates the figures of one run. `match` selects the PgBouncers whose clients are counted. */
 export function figuresOf(result: SwitchResult, match: Match): RunFigures {
   const { window, command, moveIssued, writable } = result;
   const clients = clientsOf(result.targets, match);

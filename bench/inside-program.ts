@@ -13,7 +13,7 @@ export interface Place {
   readonly flags?: readonly string[];
 }
 
-/** A program of this project that reports in lines of JSON. It usually runs on a host of the playground. */
+/** A helper program that prints one JSON record per line. It usually runs on a host of the test cluster. */
 export class InsideProgram<R extends { readonly kind: string }> {
   readonly records: R[] = [];
   /** Resolves when the program has ended and all its output has been read. */
@@ -54,7 +54,7 @@ export class InsideProgram<R extends { readonly kind: string }> {
     return new InsideProgram<R>(child, `${name} on ${host}`);
   }
 
-  /** For a program that is running already. Its standard output and error must be pipes. */
+  /** Wraps a program that is already running. Its standard output and error must be pipes. */
   static of<R extends { readonly kind: string }>(child: ChildProcess, name: string): InsideProgram<R> {
     return new InsideProgram<R>(child, name);
   }

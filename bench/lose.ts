@@ -1,6 +1,6 @@
 /**
- * One loss of the primary under load, observed by the clients and by one prober for each node. A prober asks its node
- * again and again whether it accepts writes.
+ * Makes the primary fail under load, and records what the clients see. Each node also has a prober: a program that
+ * repeatedly checks whether the node accepts writes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -27,9 +27,9 @@ export interface LossOptions {
   readonly fault: FaultName;
   /** The number of clients. They use the PgBouncers of the surviving Postgres nodes and application hosts. */
   readonly clients: number;
-  /** The leader of etcd is on the host of the primary, too. */
+  /** Whether to move the etcd leader to the primary's host before the failure. */
   readonly leadsEtcd: boolean;
-  /** How long the clients write before the failure, and after the moment when every client can write again. */
+  /** How long the clients write before the failure. They write for the same time again after the recovery. */
   readonly leadMs: number;
   readonly signal: AbortSignal;
 }
@@ -153,7 +153,7 @@ export function answeredSince(records: readonly LoadRecord[], since: number): Re
     const record = records[index];
     if (record?.kind !== 'ack') continue;
     if (record.sent > since) clients.add(record.client);
-    // The records are sorted by the time of the answer, so all earlier records are too old, too.
+    // The records are sorted by the time of the answer, so the remaining records are even older.
     if (record.done < since) break;
   }
   return clients;

@@ -1,4 +1,4 @@
-/** The figures of one loss of the primary, and of several together. Pure functions. */
+/** Calculates the results of one failure of the primary, and summarises several failures. Pure functions. */
 import { details } from './breakdown.js';
 import { summarise, type RunFigures } from './figures.js';
 import type { LossResult } from './lose.js';

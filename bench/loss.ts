@@ -13,7 +13,7 @@ export interface LossBenchOptions {
   readonly fault: FaultName;
   readonly runs: number;
   readonly clients: number;
-  /** The leader of etcd is on the host of the primary, too. */
+  /** Whether to move the etcd leader to the primary's host before each failure. */
   readonly leadsEtcd: boolean;
   readonly breakdown: boolean;
   readonly print: (line: string) => void;

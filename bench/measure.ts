@@ -1,4 +1,4 @@
-/** Calculates figures from the records of the clients. Pure functions. Times are those of machineClock(). */
+/** Calculates figures from the records of the clients. Pure functions. All times come from machineClock(). */
 import type { Ack, Failure } from './records.js';
 
 export interface Window {
@@ -7,7 +7,7 @@ export interface Window {
 }
 
 /**
- * The longest time without an acknowledged write of any client. The time after the last write counts, too. Otherwise a
+ * Finds the longest period in which no write was acknowledged. The time after the last write counts, too. Otherwise a
  * cluster that never recovered would look good.
  */
 export function longestGap(acks: readonly Ack[], { from, to }: Window): Window {
@@ -74,7 +74,7 @@ export function spread(values: readonly number[]): Spread {
   };
 }
 
-/** Divides the window into steps of equal length, and counts how many of the times are in each step. */
+/** Divides the window into buckets of `step` ms, and counts the timestamps in each bucket. */
 export function histogram(times: readonly number[], { from, to }: Window, step: number): number[] {
   const counts = new Array<number>(Math.max(0, Math.ceil((to - from) / step))).fill(0);
   for (const time of times) {

@@ -1,4 +1,4 @@
-/** pgbench as an additional write load, so that a checkpoint has something to write. */
+/** Runs pgbench as an additional write load, so that a checkpoint has something to write. */
 import type { ChildProcess } from 'node:child_process';
 import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';

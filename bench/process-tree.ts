@@ -42,9 +42,9 @@ export function parseStat(line: string): ProcessStat | undefined {
 }
 
 /**
- * Memory and CPU time of a process and of everything that it has started, except programs with a session of their own.
- * PostgreSQL is such a program. It keeps running when pgcm ends. The CPU time includes children that have
- * ended: Linux adds their CPU time to their parent, where we read it as `reaped`.
+ * Adds up the memory and CPU time of a process and its descendants. Descendants in another Unix session are left out.
+ * This excludes PostgreSQL, which runs independently of pgcm. The CPU time includes children that have ended: Linux
+ * adds their CPU time to their parent, where we read it as `reaped`.
  */
 export function usageOf(root: number, stats: readonly ProcessStat[]): Usage | undefined {
   const found = stats.find(({ pid }) => pid === root);

@@ -1,4 +1,4 @@
-/** What the command-line programs in bench/ and test/ share: arguments, errors and Ctrl-C. */
+/** Handles arguments, errors and Ctrl-C for the command-line programs in bench/ and test/. */
 import { constants } from 'node:os';
 import { parseArgs, type ParseArgsConfig } from 'node:util';
 import { messageOf, PlaygroundError } from '../playground/errors.js';

@@ -1,5 +1,5 @@
 /**
- * What the programs on the client host report to the benchmark, as one JSON object per line. All times are those of
+ * What the programs on the client host report to the benchmark, as one JSON object per line. All times come from
  * machineClock(). A route is the published address of the primary.
  */
 
@@ -64,7 +64,7 @@ export interface LoadConfig {
 
 /**
  * What the prober reports. The prober is a program that checks again and again whether a PostgreSQL server accepts
- * writes. It reports the first state of the server, then each change, and finally its own end.
+ * writes. It reports the first state of the server, and then each change. Its last record is `ended`.
  */
 export type ProbeRecord =
   | { readonly kind: 'recovery'; readonly at: number }
@@ -81,7 +81,7 @@ export interface ProbeConfig {
   readonly intervalMs: number;
 }
 
-/** Simulated proxies with the numbers from `first` up to, but not including, `end`. */
+/** Settings for a group of simulated proxies. They are numbered from `first` to `end` - 1. */
 export interface ProxiesConfig {
   readonly first: number;
   readonly end: number;

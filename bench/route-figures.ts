@@ -1,5 +1,5 @@
 /**
- * How fast proxies apply and confirm a new address of the primary (route). Pure functions. Times are those of
+ * How fast proxies apply and confirm a new address of the primary (route). Pure functions. All times come from
  * machineClock().
  */
 
@@ -11,7 +11,7 @@ export interface Put {
   readonly inBurst: boolean;
 }
 
-/** The moment at which a proxy was seen to use or to confirm the route with this revision. */
+/** Records when a proxy applied or confirmed the route with this etcd revision. */
 export interface Sighting {
   readonly proxy: string;
   readonly revision: number;
@@ -27,10 +27,10 @@ export interface Percentiles {
 export interface RouteFigures {
   readonly proxies: number;
   readonly puts: number;
-  /** From the moment when a route is published until a proxy's PgBouncer uses it. Routes in a burst are left out. */
+  /** The time from publishing a route until a proxy's PgBouncer uses it. Routes in a burst are left out. */
   readonly applied_ms: Percentiles;
   /**
-   * From the moment when a route is published until the proxy has confirmed it in etcd. Routes in a burst are left out.
+   * The time from publishing a route until the proxy has confirmed it in etcd. Routes in a burst are left out.
    */
   readonly acked_ms: Percentiles;
   /**

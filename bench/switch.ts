@@ -1,6 +1,6 @@
 /**
- * One switchover under load, observed by the clients and by a prober. The prober is a program that asks the synchronous
- * standby again and again whether it accepts writes, because this standby becomes the new primary.
+ * Runs one switchover under load, and records what the clients see. The synchronous standby becomes the new primary. A
+ * separate program, the prober, repeatedly checks whether this server accepts writes yet.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -19,7 +19,7 @@ import {
   type ClientsView,
 } from './under-load.js';
 
-/** How many clients to spread evenly over the PgBouncers of these kinds of hosts. */
+/** A group of clients. They are spread evenly over the PgBouncers on the given kinds of hosts. */
 export interface Spread {
   /** The default is every host with a PgBouncer. */
   readonly kinds?: readonly HostKind[];
@@ -119,7 +119,7 @@ async function afterwards(
   };
 }
 
-/** The numbers of the clients whose target matches. Clients are numbered in the order of the targets. */
+/** Lists the clients of the targets that `match` selects. Clients are numbered in the order of the targets. */
 export function clientsOf(targets: readonly Target[], match: (target: Target) => boolean): number[] {
   return targets
     .flatMap((target) => Array.from({ length: target.clients }, () => target))

@@ -60,7 +60,7 @@ const maxAttempts = 3;
 const retryMs = 5_000;
 const leadMs = 3_000;
 /**
- * How long to wait until the cluster is complete again. `pgcm failover` ends when the old primary streams, but
+ * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams, but
  * Pacemaker notices this only some seconds later.
  */
 const rejoinMs = 20_000;
@@ -177,7 +177,7 @@ function seriesOf(runs: readonly Run[], { breakdown }: SwitchoverOptions): Serie
   return { ...figures, breakdown: summariseIntervals(runs.map(({ milestones }) => milestones)) };
 }
 
-/** Measures one switchover. Then waits until the cluster is complete again, and repairs it if necessary. */
+/** Measures one switchover. Then waits until the cluster is healthy again, and repairs it if necessary. */
 async function measure(
   playground: Playground,
   options: SwitchoverOptions,

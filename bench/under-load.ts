@@ -1,4 +1,4 @@
-/** Clients that write through PgBouncer while something happens to the primary, and what they observed. */
+/** Runs clients that write through PgBouncer during a switchover or a failure, and collects their results. */
 import type { Playground } from '../playground/client.js';
 import type { HostStatus } from '../playground/protocol.js';
 import { sql } from './cluster.js';
@@ -17,8 +17,8 @@ export interface ClientsView {
 /** The load ends by itself after this time, even if nobody stops it. */
 const longestSeconds = 300;
 /**
- * A client gives up a statement after this time. No pause of a switchover takes so long, so we always see the full
- * length of the pause. When the load is told to stop, a statement that hangs can delay the end by this time.
+ * A client gives up a statement after this time. The limit is longer than any switchover, so the full wait is always
+ * measured. A hanging statement can delay stopLoad() by up to this time.
  */
 const statementTimeoutMs = 60_000;
 /**
@@ -31,7 +31,7 @@ export const minRate = 50;
 const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
 /**
- * @param rate inserts per second of the slowest client @returns a warning if the machine was too busy, or an empty list
+ * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
  */
 export function rateWarnings(rate: number): string[] {
   if (rate >= minRate) return [];

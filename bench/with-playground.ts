@@ -28,7 +28,7 @@ export async function withPlayground<T>(
     result = await work(playground);
   } catch (error) {
     log(`removing playground '${name}'`);
-    // Report the error of the work. A failure of the removal is only logged.
+    // Rethrow the error from `work`. If the removal fails too, only log that second error.
     await playground
       .down()
       .catch((failure: unknown) => log(`cannot remove playground '${name}': ${messageOf(failure)}`));

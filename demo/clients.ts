@@ -8,13 +8,13 @@ import type { Cluster } from './cluster.js';
 
 export interface Experience {
   readonly errors: number;
-  /** The errors of the client that had the most. */
+  /** The highest number of errors that a single client saw. */
   readonly errorsPerClient: number;
   /** The number of acknowledged rows that are missing. */
   readonly lost: number;
   /** How long the slowest write took, in milliseconds. */
   readonly longestWait: number;
-  /** The writes around the longest time without a write. */
+  /** A text chart of the writes before, during and after the longest interruption. */
   readonly chart: readonly string[];
 }
 

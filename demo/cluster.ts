@@ -32,7 +32,10 @@ const limitMs = 60_000;
  * address.
  */
 export class Cluster {
-  /** Its path is short, because the path of a Unix socket can have at most 107 bytes. */
+  /**
+   * The folder with all files of the demo. Its path is short, because the path of a Unix socket can have at most 107
+   * bytes.
+   */
   readonly folder = mkdtempSync('/tmp/pgcm-demo-');
   readonly #network: Network;
   readonly #programs: Programs;
@@ -41,14 +44,14 @@ export class Cluster {
   readonly #environment: NodeJS.ProcessEnv;
   readonly #failure = new AbortController();
   readonly #signal: AbortSignal;
-  /** Stops the demo when its standard input ends. So nothing is left, even if this process is killed. */
+  /** A child process that removes the cluster when its stdin closes. This works even if the demo is killed. */
   readonly #guard: ChildProcess;
   #isStopping = false;
 
   /** Chooses addresses that no other demo uses, and starts nothing. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // A demo that was started with --keep still runs, but its claim has ended.
+    // A cluster from an earlier run with --keep may still use these addresses, although they are no longer reserved.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);
@@ -94,7 +97,7 @@ export class Cluster {
     await this.#ask('pg01', 'CREATE DATABASE app OWNER app');
   }
 
-  /** Waits until both standbys follow the primary, and one of them may replace it. */
+  /** Waits until both standbys stream from the primary, and at least one of them is synchronous. */
   isComplete(): Promise<void> {
     // A standby that needs a repair also streams from time to time, but not on the timeline of the primary.
     const sql = `SELECT CASE WHEN pg_is_in_recovery()
@@ -137,7 +140,7 @@ export class Cluster {
     return runWithDeadline('asking PostgreSQL', limitMs, this.#signal, () => query(config, sql));
   }
 
-  /** The process number of the PostgreSQL on this host. */
+  /** The PID of the postmaster on this host. */
   postmaster(host: DatabaseHost): number {
     return Number.parseInt(readFileSync(this.#path(host, 'data', 'postmaster.pid'), 'utf8'), 10);
   }
@@ -147,7 +150,7 @@ export class Cluster {
     return this.#run(this.#path('pgcm'), args);
   }
 
-  /** Waits until `check` returns true. While `check` throws errors, the condition counts as false. */
+  /** Waits until `check` returns true. An error from `check` counts as false. */
   async until(what: string, check: () => Promise<boolean>): Promise<void> {
     const deadline = performance.now() + limitMs;
     let found: unknown = false;
@@ -254,7 +257,7 @@ export class Cluster {
     });
     const users = ['app', 'pgbouncer'].map((user) => `"${user}" "${this.#password}"\n`);
     writeFileSync(this.#path('app01', 'users'), users.join(''));
-    // The template for real hosts, with other places. The last value of a setting counts.
+    // Append the demo's address and paths to the normal template. PgBouncer uses the last value of each setting.
     const settings = `
 listen_addr = ${this.#addressOf('app01')}
 listen_port = ${ports.pgbouncer}

@@ -43,7 +43,7 @@ process.exitCode = await runProgram('demo', async (signal) => {
     process.stdout.write(help);
     return 0;
   }
-  // The clients would use these variables, for example PGSSLMODE.
+  // Remove variables such as PGSSLMODE, because they would affect the clients of the demo.
   process.env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('PG')));
   const tell = stopwatch((line) => console.log(line));
   const programs = await findPrograms(tell, signal);

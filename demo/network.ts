@@ -16,7 +16,7 @@ export class Network {
   static async claim(): Promise<Network> {
     for (let i = 1; i < 255; i += 1) {
       const prefix = `127.77.${i}`;
-      // This port reserves all addresses with the prefix. The kernel releases the port when the process ends.
+      // The listening socket acts as a lock on this address range. The kernel releases it when the process ends.
       const claim = await listen(`${prefix}.254`, 4_999);
       if (claim !== undefined) return new Network(prefix, claim.unref());
     }
@@ -39,7 +39,7 @@ export async function isFree(address: string, port: number): Promise<boolean> {
   return server !== undefined;
 }
 
-/** Undefined if another program uses this port. */
+/** Returns undefined if another program uses this port. */
 function listen(address: string, port: number): Promise<Server | undefined> {
   const server = createServer();
   return new Promise((resolve) => {

@@ -19,7 +19,7 @@ for (let left = marked(); left.length > 0; left = marked()) {
   for (const pid of left) sendSignal(pid, 'SIGKILL');
   await delay(5);
 }
-// Children of PostgreSQL have no environment variables, and can outlive their parent.
+// PostgreSQL's children can outlive the postmaster. marked() misses them, because /proc shows no environment for them.
 for (const host of databaseHosts) {
   await killProcesses(join(folder, host, 'data'), limitMs, AbortSignal.timeout(limitMs));
 }
@@ -28,7 +28,7 @@ rmSync(folder, { recursive: true });
 const code = packageFile();
 if (basename(code).startsWith('pgcm-copy-')) rmSync(code, { recursive: true });
 
-/** All processes of this demo that have its mark in their environment variables. */
+/** Finds the processes of this demo by their environment variable DEMO_FOLDER. */
 function marked(): number[] {
   const mark = `${MARK}=${folder}`;
   return readdirSync('/proc')
@@ -36,7 +36,7 @@ function marked(): number[] {
     .map(Number);
 }
 
-/** Empty if the process has ended, or belongs to another user. */
+/** Returns an empty list if the process has ended, or belongs to another user. */
 function environmentOf(pid: string): readonly string[] {
   try {
     return readFileSync(`/proc/${pid}/environ`, 'utf8').split('\0');

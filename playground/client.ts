@@ -49,12 +49,12 @@ export class Playground {
     return new Playground(paths, requireWorld(paths));
   }
 
-  /** Everything in this playground that depends on its cluster manager. */
+  /** The settings and checks that are specific to the cluster manager of this playground. */
   get cluster(): ClusterKind {
     return clusterKinds[readWorldConfig(this.paths.config).cluster];
   }
 
-  /** The resource agent that runs PostgreSQL on the nodes. undefined: there is no Pacemaker. */
+  /** The resource agent that runs PostgreSQL on the nodes. It is undefined in a cluster without Pacemaker. */
   get agent(): AgentName | undefined {
     const { cluster, agent } = readWorldConfig(this.paths.config);
     return cluster === 'pacemaker' ? agent : undefined;
@@ -109,7 +109,7 @@ export class Playground {
     await this.ask({ command: 'heal', host });
   }
 
-  /** 'fail': the power switch answers every `off` with an error and leaves the host on. */
+  /** Breaks or repairs fencing. With 'fail', the simulated power switch refuses to switch hosts off. */
   async fencing(mode: 'ok' | 'fail'): Promise<void> {
     await this.ask({ command: 'fencing', works: mode === 'ok' });
   }
@@ -131,8 +131,8 @@ export class Playground {
   }
 
   /**
-   * Start a command on a host. The caller must make sure that the command ends. kill() of the returned child sends a
-   * signal to the command.
+   * Start a command on a host. The caller must make sure that the command ends. To send it a signal, call kill() on the
+   * returned process.
    */
   async spawn(host: string, argv: readonly string[], options: InsideOptions = {}): Promise<ChildProcess> {
     const { hosts } = await this.status();

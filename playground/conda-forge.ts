@@ -4,7 +4,7 @@ import { messageOf, PlaygroundError } from './errors.js';
 import { run, runChecked } from './exec.js';
 import { cacheRoot, makePrivate } from './paths.js';
 
-/** Programs of which conda-forge has versions that the Debian releases do not have. */
+/** These programs come from conda-forge when Debian does not have the required version. */
 const packages = {
   nodejs: { name: 'Node.js', mountedAt: () => '/opt/node' },
   postgresql: { name: 'PostgreSQL', mountedAt: (version: string) => `/usr/lib/postgresql/${version}` },
@@ -35,7 +35,8 @@ export function condaFolder(name: CondaPackage, version: string, environment: No
 
 /**
  * Installs a major version, unless it is in the cache of the playground.
- * @returns the folder with the subfolder `bin`. Undefined: nothing can be installed, because micromamba is missing
+ * @returns the folder with the subfolder `bin`. Returns undefined if an installation is needed, but micromamba is
+ * missing
  * @throws PlaygroundError if the installation is not possible
  */
 export async function installFromCondaForge(
@@ -59,7 +60,7 @@ export async function installFromCondaForge(
       'micromamba',
       [
         ...['create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge'],
-        // The programs find their other files below the folder at which the hosts see them.
+        // The hosts mount this folder at another path. --relocate-prefix makes the programs look for their files there.
         ...['--prefix', prefix, '--relocate-prefix', packages[name].mountedAt(version), `${name}=${version}`],
       ],
       { timeoutMs: downloadDeadlineMs, signal },

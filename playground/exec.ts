@@ -35,8 +35,8 @@ export function cleanEnvironment(): Record<string, string> {
 
 /**
  * Run a program to its end and return its output.
- * @throws PlaygroundError if the program takes longer than timeoutMs; the reason of options.signal if this signal is
- * aborted; the error of spawn() if the program cannot be started
+ * @throws PlaygroundError if the program takes longer than timeoutMs. Also throws if options.signal is aborted, or if
+ * the program cannot be started.
  */
 export async function run(file: string, args: readonly string[], options: RunOptions): Promise<RunResult> {
   options.signal?.throwIfAborted();

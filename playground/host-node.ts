@@ -4,7 +4,7 @@ import { PlaygroundError } from './errors.js';
 import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
- * The hosts and the Debian package run pgcm with this major version. With Node.js 20, clients wait almost twice as long
+ * The hosts and the Debian package run pgcm with this major version. With Node.js 20, clients wait about a third longer
  * in a switchover.
  */
 export const nodeVersion = '24';

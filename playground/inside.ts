@@ -15,8 +15,8 @@ export interface InsideOptions {
  * for this.
  *
  * nsenter does not pass on signals. Therefore kill() of the returned child sends the signal to the command itself.
- * @param world the first process of the playground: its PID on this machine
- * @param init the first process of the host: its PID inside the playground
+ * @param world the PID of the playground's init process, as this machine sees it
+ * @param init the PID of the host's init process, as the playground sees it
  */
 export function spawnInside(
   world: number,
@@ -38,7 +38,7 @@ export function spawnInside(
   return child;
 }
 
-/** The PID of the only child of nsenter, as this machine sees it. undefined: nsenter has not started its child yet. */
+/** Returns the PID of nsenter's only child, as this machine sees it. Returns undefined if there is no child yet. */
 function childOf(parent: number): number | undefined {
   return readdirSync('/proc')
     .map(Number)

@@ -18,11 +18,11 @@ import { endWorld } from './world-process.js';
 import { writeWorldConfig } from './world-config.js';
 import { chooseRelease } from './release.js';
 
-/** The command in the layer gets only these environment variables of the caller. Tests need them. */
+/** runInLayer() passes only these environment variables on to the command. Tests need them. */
 const handedOn = /^(CI|NODE_OPTIONS|FORCE_COLOR|NO_COLOR|TERM|PGCM_.*)$/;
 
 interface LayerUse {
-  /** The environment of the caller. The variable PGCM_RELEASE selects the Debian release of the layer. */
+  /** The environment of the caller. The variable PGCM_RELEASE selects the Debian release. */
   readonly environment: NodeJS.ProcessEnv;
   readonly log: (line: string) => void;
   readonly signal: AbortSignal;
@@ -101,7 +101,7 @@ export async function runInLayer(argv: readonly string[], use: LayerUse): Promis
   });
 }
 
-/** If PGCM_POSTGRESQL names a version, the layer gets this version in addition to the one of the Debian release. */
+/** Returns the folder of the extra PostgreSQL version in PGCM_POSTGRESQL, or '' if this variable is not set. */
 function addedPostgresql(environment: NodeJS.ProcessEnv): string {
   const version = environment['PGCM_POSTGRESQL'] ?? '';
   return version === '' ? '' : condaFolder('postgresql', version, environment);

@@ -104,7 +104,7 @@ function isOfThisMachine({ name }: Release): boolean {
   return name === releaseOfThisRoot();
 }
 
-/** @returns the key of a complete layer that fits the packages installed on this machine now */
+/** @returns the cache key of an up-to-date layer. Builds the layer first if necessary. */
 async function currentLayer(request: LayerRequest): Promise<string> {
   const folder = join(request.cache, 'layers');
   for (;;) {
@@ -313,7 +313,7 @@ export async function runBuildScript(
   return status;
 }
 
-/** The root folder over which the overlay of this layer lies. */
+/** Returns the root folder underneath this layer (the lower directory of the overlay). */
 export function baseOf(layer: string): string {
   const base = join(layer, '..', '..', 'base');
   return existsSync(base) ? base : '/';

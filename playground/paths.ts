@@ -23,8 +23,8 @@ export interface PlaygroundPaths {
   /** Mount point of the playground's tmpfs. Outside the playground this is an empty folder. */
   readonly world: string;
   /**
-   * Every process that holds a lock or the namespaces of the playground has this text as a command-line argument. So
-   * `down` finds these processes.
+   * Every process that holds a lock or the namespaces of the playground has this text as a command-line argument.
+   * `down` uses it to find these processes.
    */
   readonly marker: string;
 }

@@ -5,7 +5,7 @@ import { PlaygroundError } from './errors.js';
 import { signalIfThere } from './exec.js';
 import type { PlaygroundPaths } from './paths.js';
 
-/** A process with the marker of a playground among its command-line arguments. */
+/** A process of a playground. It is recognised by a marker: a special argument on its command line. */
 export interface MarkedProcess {
   readonly pid: number;
   readonly argv: readonly string[];
@@ -21,7 +21,7 @@ const markedPrograms = new Set(['unshare', 'sh', 'flock']);
 
 const markerPattern = /^pgcm-playground=([a-z0-9-]+)@(\/.*)$/;
 
-/** @param marker undefined: find the processes of all playgrounds */
+/** @param marker selects one playground. Without it, the processes of all playgrounds are returned */
 export function findMarked(marker?: string): MarkedProcess[] {
   return readdirSync('/proc')
     .filter((entry) => /^\d+$/.test(entry))
@@ -33,8 +33,8 @@ export function findMarked(marker?: string): MarkedProcess[] {
 }
 
 /**
- * All playgrounds that use a package layer now, and all commands that run in a package layer now. Each has a name and a
- * state folder.
+ * Lists the running playgrounds and commands that use a layer (a cached set of installed Debian packages). Each has a
+ * name and a state folder.
  */
 export function layerUsers(): { name: string; directory: string }[] {
   return findMarked()
@@ -48,8 +48,8 @@ export function layerUsers(): { name: string; directory: string }[] {
 }
 
 /**
- * The first process of the playground: its PID on this machine. undefined: the playground is not up.
- * @param program the script that the first process runs
+ * Returns the PID of the playground's init process on this machine, or undefined if the playground is down.
+ * @param program the script that the init process runs
  */
 export function findWorld(paths: PlaygroundPaths, program = 'world-init.sh'): number | undefined {
   return findMarked(paths.marker).find((found) => isInitOf(found, program))?.pid;

@@ -26,7 +26,7 @@ export interface HostStatus {
    * it.
    */
   readonly fenced: boolean;
-  /** The first process of the host: its PID inside the playground. */
+  /** The PID of the host's init process, as the playground sees it. */
   readonly pid?: number;
   /** Whether all services of the host have been started since the host booted. */
   readonly started: boolean;
@@ -40,7 +40,7 @@ export interface WorldStatus {
   readonly since: string;
   readonly phase: 'preparing' | 'ready' | 'failed';
   readonly error?: string;
-  /** false: the power switch refuses to switch off hosts, so the cluster cannot fence a node. */
+  /** If false, the power switch refuses to switch off hosts, so the cluster cannot fence a node. */
   readonly fencingWorks: boolean;
   /** How often the power switch has refused to power off a node since `up`. */
   readonly fencingRefused: number;

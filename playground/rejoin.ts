@@ -26,7 +26,7 @@ const pollMs = 200;
  * Lets old primaries start again as standbys after a planned switchover. After a demotion, the stock agent leaves
  * PGSQL.lock on the old primary and refuses to start PostgreSQL until somebody deletes the file. Deleting the file is
  * safe after a planned switchover, because the new primary has all writes of the old primary. After an unplanned
- * failover, an administrator must first check that no write is missing on the new primary.
+ * failover, an administrator must first check that the new primary has all writes.
  *
  * @returns the nodes on which the file was deleted
  */
@@ -85,7 +85,7 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
 
 /**
  * Makes a node a standby again after the primary was lost. The data of this node may contain transactions that no other
- * node has. The pgcm agent and Patroni repair such data by themselves. The stock agent keeps PostgreSQL down on the
+ * node has. pgcm and Patroni repair such data by themselves. The stock agent keeps PostgreSQL down on the
  * lost primary, and on a standby that had received more WAL than the promoted standby. On such a node, this function
  * copies the data again from the new primary.
  *
@@ -96,7 +96,7 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
     const host = (await playground.hosts()).find(({ name }) => name === lost);
     return host?.started === true && (await look(playground, primary.name)).online.includes(lost);
   });
-  // The pgcm agent and Patroni rewind diverged data and start PostgreSQL by themselves.
+  // pgcm and Patroni rewind diverged data and start PostgreSQL by themselves.
   if (playground.agent !== 'stock') {
     if (await streams(playground, lost, primary.name, rewoundWithinMs)) return false;
     throw new PlaygroundError(

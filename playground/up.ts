@@ -42,7 +42,7 @@ export interface UpOptions {
   readonly agent?: AgentName | undefined;
   /** Only with Patroni: settings that `patronictl edit-config` would change. See patroniDefaults. */
   readonly patroni?: PatroniSettings | undefined;
-  /** 'hosts': return as soon as every host has booted, without waiting for a working cluster. */
+  /** With 'hosts', `up` returns as soon as every host has booted, without waiting for a working cluster. */
   readonly until?: 'hosts' | 'cluster' | undefined;
   /** Run another kind of cluster on the hosts. Only with `until: 'hosts'`. */
   readonly instead?: OtherSetup | undefined;

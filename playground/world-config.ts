@@ -46,7 +46,7 @@ export interface WorldConfig {
   /** Used only with Patroni. */
   readonly patroni: PatroniSettings;
   /**
-   * The work folder of the overlay with which the playground mounts the layer. This folder must be on the same file
+   * The playground mounts the layer as an overlay. This is the workdir of that overlay. It must be on the same file
    * system as the layer, and no other mount may use it.
    */
   readonly layerWork: string;

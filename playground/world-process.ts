@@ -93,7 +93,7 @@ function removeIfEmpty(folder: string): void {
 }
 
 /**
- * @returns the first process of the world: its PID on this machine
+ * @returns the PID of the world's first process, as this machine sees it
  * @throws PlaygroundError if the playground is not up
  */
 export function requireWorld(paths: PlaygroundPaths): number {

@@ -27,8 +27,8 @@ export class Acknowledgements {
   }
 
   /**
-   * Waits until all proxies have confirmed the route with this revision or a newer route, but not longer than
-   * `withinMs`. @returns the proxies that have not confirmed it by then
+   * Waits until all proxies have confirmed the route with this revision, or a newer one. Gives up after `withinMs`.
+   * @returns the proxies whose confirmation is still missing
    */
   async reached(
     proxies: readonly string[],

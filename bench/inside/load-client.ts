@@ -99,7 +99,8 @@ export class LoadClient {
       const warning = this.#warning as string | undefined;
       if (warning !== undefined) this.#failed('statement', sent, new Error(warning), id);
       else this.emit({ kind: 'ack', client: this.number, id, sent, done: machineClock() });
-      // The connection can end together with a successful answer. Then only the lost connection is a failure.
+      // The connection can close right after a successful answer. That counts as a lost connection, not a failed
+      // insert.
       this.#reportLostConnection();
     } catch (error) {
       this.#failed('statement', sent, error, id);

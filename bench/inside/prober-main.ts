@@ -1,5 +1,5 @@
 /**
- * Runs on the client host. Asks one PostgreSQL server again and again whether it accepts writes, without PgBouncer.
+ * Runs on the client host. Connects directly to one PostgreSQL server, and repeatedly checks if it accepts writes.
  * Usage: prober-main.js CONFIG (ProbeConfig as JSON)
  */
 import { setTimeout as delay } from 'node:timers/promises';

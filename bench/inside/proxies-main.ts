@@ -27,7 +27,7 @@ const emitter = new Emitter();
 const folder = await mkdtemp(join(tmpdir(), 'pgcm-proxies-'));
 const log = complaintsOf('');
 const etcd = createEtcd(etcdOptions(config, ''), log);
-/** Aborted when all proxies are registered. After that, nobody needs to follow the registrations. */
+/** Aborted when all proxies are registered. This stops the watch on their registrations in etcd. */
 const registered = new AbortController();
 const registry = new EtcdProxyRegistry(etcd, followed, log);
 // Every proxy listens to this signal, so switch off Node's warning about many listeners.
@@ -69,7 +69,7 @@ async function run(name: string): Promise<void> {
   }
 }
 
-/** The names of the proxies that are registered and have a route. Updated until `registered` is aborted. */
+/** Tracks which proxies are registered and know the address of the primary. Stops when `registered` is aborted. */
 function followReady(): Latest<ReadonlySet<string>> {
   const ready = new Latest<ReadonlySet<string>>(new Set());
   const following = registry.follow(

@@ -9,12 +9,13 @@ import type { Put } from '../route-figures.js';
 import type { Acknowledgements } from './acknowledgements.js';
 
 /**
- * If a proxy does not apply a route (address of the primary) or a newer route within this time, it has missed the
- * route.
+ * A proxy has this much time to apply a new route (the address of the primary), or a later one. Otherwise the route
+ * counts as missed.
  */
 export const limitMs = 10_000;
 /**
- * The pause between two new routes. It starts when all proxies have confirmed the first of the two, or after `limitMs`.
+ * The pause before the next route is published. It starts when all proxies have confirmed the current route, or after
+ * `limitMs`.
  */
 const restMs = 300;
 /** This many routes are published in quick succession at the end. */
@@ -34,7 +35,7 @@ export interface RoutePutsParts {
 }
 
 /**
- * Publishes one route (address of the primary) after the other in etcd. Meanwhile, one etcd member is killed and
+ * Publishes a series of routes (addresses of the primary) in etcd. Meanwhile, one etcd member is killed and
  * restarted.
  */
 export class RoutePuts {

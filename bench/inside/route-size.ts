@@ -1,5 +1,5 @@
 /**
- * The measurement of `bench routes` for one number of proxies. It starts the proxies, publishes new addresses of the
+ * Runs `bench routes` with a given number of proxies. Starts the proxies, publishes new addresses of the
  * primary (routes) in etcd, and measures how fast the proxies apply them.
  */
 import { spawn } from 'node:child_process';
@@ -23,8 +23,8 @@ import { limitMs, RoutePuts } from './route-puts.js';
 import { etcdOptions, followed, warningsOnly } from './simulated-proxy.js';
 
 /**
- * What the proxies cost while nothing changes. Except for etcd_puts, each figure is the sum over all etcd members, or
- * over all proxies.
+ * The load that the proxies cause while the cluster is idle. Except for etcd_puts, each figure is the sum over all etcd
+ * members, or over all proxies.
  */
 export interface IdleCost {
   readonly seconds: number;

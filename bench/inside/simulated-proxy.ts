@@ -69,7 +69,7 @@ export class SimulatedProxy implements Service {
     return new SimulatedProxy(name, etcd, daemon);
   }
 
-  /** The last route (address of the primary) that the PgBouncer of this proxy was seen to use. */
+  /** The route (address of the primary) that PgBouncer used at the proxy's last successful check. */
   get verified(): Latest<VerifiedRoute | undefined> {
     return this.daemon.proxy.verified;
   }

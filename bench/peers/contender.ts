@@ -19,7 +19,7 @@ export interface Contender {
    * Does a planned switchover as the documentation of the manager recommends. @throws Refused if the manager refuses
    */
   move(playground: Playground, primary: HostStatus, signal: AbortSignal): Promise<void>;
-  /** Waits until the cluster is complete again after a switchover. */
+  /** Waits until the cluster is healthy again after a switchover. */
   settle(playground: Playground, signal: AbortSignal): Promise<void>;
   /** Repairs the cluster after a power loss of the primary's host, as an operator would. */
   restore(playground: Playground, lost: HostStatus, primary: HostStatus, signal: AbortSignal): Promise<void>;

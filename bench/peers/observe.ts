@@ -1,4 +1,4 @@
-/** One switchover or one loss of the primary under load, observed by the clients. */
+/** Causes one switchover or one failure of the primary under load, and records what the clients see. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import type { HostStatus } from '../../playground/protocol.js';
@@ -26,12 +26,12 @@ export interface ObserveOptions {
   readonly signal: AbortSignal;
 }
 
-/** How long the clients write before the event, and after the moment when every client can write again. */
+/** How long the clients write before the event. They write for the same time again after the recovery. */
 const leadMs = 3_000;
 const pollMs = 50;
 /**
- * If the clients cannot write again within this time, the benchmark gives up. All cluster managers need less time after
- * a loss, even with their default timeouts.
+ * If the clients cannot write again within this time, the benchmark gives up. All cluster managers fail over faster
+ * than this, even with their default timeouts.
  */
 const recoveredWithinMs = 150_000;
 

@@ -16,8 +16,8 @@ import { missingReplication, primaryOf } from './replication.js';
 const config = '/etc/patroni/config.yml';
 const cluster = 'playground';
 /**
- * `documented`: the default times of Patroni. `tuned`: the minimum values in its documentation. HAProxy has a port for
- * each of them.
+ * HAProxy has one port for each set of timeouts. `documented` uses Patroni's defaults. `tuned` uses the minimum values
+ * in Patroni's documentation.
  */
 const ports = { documented: 5000, tuned: 5001 } as const;
 const times = {
@@ -130,7 +130,7 @@ async function patronictl(playground: Playground, node: string, ...args: string[
   return `${stdout}\n${stderr}`;
 }
 
-/** Checks the state according to Patroni, PostgreSQL and HAProxy. */
+/** Asks Patroni, PostgreSQL and HAProxy. Returns the first thing that does not work yet. */
 async function missing(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');
   const view = await look(playground, nodes[0]?.name ?? '');

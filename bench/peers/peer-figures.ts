@@ -1,4 +1,4 @@
-/** The figures of one cluster manager, from what its clients observed. Pure functions. */
+/** Calculates the results of one cluster manager from the observations of the clients. Pure functions. */
 import {
   longestGap,
   longestWait,

@@ -15,11 +15,11 @@ export interface PeersOptions {
   readonly event: PeerEvent;
   readonly runs: number;
   readonly clients: number;
-  /** Names of the cluster managers to measure. Empty: all. */
+  /** Names of the cluster managers to measure. An empty list selects all of them. */
   readonly only: readonly string[];
   /** The name of the playground. Each cluster manager gets a new playground with this name. */
   readonly name: string;
-  /** The Debian release of the hosts. undefined: see UpOptions. */
+  /** The Debian release of the hosts. UpOptions describes the default. */
   readonly release: string | undefined;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;

@@ -90,7 +90,7 @@ interface NodeState {
   readonly assigned_group_state: string;
 }
 
-/** Checks the state according to the monitor and PostgreSQL. */
+/** Asks the monitor and PostgreSQL. Returns the first thing that does not work yet. */
 async function missing(playground: Playground): Promise<Missing> {
   const states = JSON.parse(
     await autoctl(playground, monitor, 'show', 'state', '--json'),

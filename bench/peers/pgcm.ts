@@ -7,14 +7,14 @@ import { spreadClients } from '../under-load.js';
 import { Refused, type Contender } from './contender.js';
 
 /**
- * How long to wait until the cluster is complete again. `pgcm failover` ends when the old primary streams, but Pacemaker
+ * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams, but Pacemaker
  * notices this only some seconds later.
  */
 const rejoinMs = 20_000;
 /** The exit status of `pgcm failover` when a check refuses the switchover. */
 const refused = 3;
 
-/** pgcm with Patroni, or with Pacemaker and one of the two resource agents. */
+/** Describes one setup of pgcm for the comparison: pgcm alone, with Patroni, or with Pacemaker. */
 export function pgcm(
   manager: Pick<Contender, 'name' | 'up' | 'packages'> & { readonly key: string; readonly title: string },
 ): Contender {

@@ -10,7 +10,7 @@ export interface Arguments {
   readonly name: string;
   readonly nodes: number;
   readonly cluster: ClusterName;
-  /** The number of application hosts. undefined: the default number for this kind of cluster. */
+  /** The number of application hosts. If undefined, the default for this kind of cluster applies. */
   readonly apps: number | undefined;
   readonly agent: AgentName | undefined;
   readonly patroni: PatroniSettings | undefined;
@@ -18,7 +18,7 @@ export interface Arguments {
   readonly timeoutMs: number;
   readonly json: boolean;
   readonly keepOnFailure: boolean;
-  /** Boot Debian hosts with systemd: with a cluster of pgcm, or with nothing. undefined: boot the usual hosts. */
+  /** If set, `up` boots full Debian hosts with systemd. With 'installed', it also installs a pgcm cluster on them. */
   readonly hosts: 'installed' | 'empty' | undefined;
 }
 
@@ -62,7 +62,7 @@ const optionTypes = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-/** Options that work with only one kind of cluster, and the name of that kind. */
+/** Each of these options works only with the kind of cluster that is named here. */
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */
@@ -117,7 +117,7 @@ export function parseArguments(argv: readonly string[]): Arguments | 'help' {
 
 /**
  * Splits a command line such as `exec pg01 ls -l` into the arguments of the playground (`exec pg01`) and the command to
- * run (`ls -l`). So the options of the command to run are not read as options of the playground.
+ * run (`ls -l`). Otherwise `-l` would be read as an option of the playground.
  */
 function splitInner(argv: readonly string[]): [string[], string[]] {
   const words: number[] = [];

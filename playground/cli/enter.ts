@@ -3,13 +3,13 @@ import { constants } from 'node:os';
 
 /**
  * Waits for a command that uses stdin, stdout and stderr of this process.
- * @param start gets whether this process has a terminal
+ * @param start starts the command. Its argument is true if this process has a terminal
  * @returns the exit status, as in a shell: 128 + N if signal N ended the command
  */
 export async function enter(
   start: (foreground: boolean) => ChildProcess | Promise<ChildProcess>,
 ): Promise<number> {
-  // On a terminal, Ctrl-C sends SIGINT to every process in the foreground, so also to the command. Then this process
+  // On a terminal, Ctrl-C sends SIGINT to every process in the foreground, including the command. Then this process
   // must not forward SIGINT.
   const foreground = process.stdin.isTTY;
   const child = await start(foreground);

@@ -109,7 +109,7 @@ async function layer(action: string, argv: readonly string[]): Promise<number> {
   const known = action === 'ensure' ? argv.length === 0 : action === 'exec' && argv.length > 0;
   if (!known) throw new PlaygroundError('usage: layer ensure | layer exec -- CMD [ARG...]', 2);
   await preflight();
-  // Print to stderr, because stdout must contain only the output of the command that runs in the layer.
+  // Print to stderr, because stdout must contain only the output of the user's command.
   const log = (line: string): void => console.error(`packages: ${line}`);
   return withInterrupt(async (signal) => {
     const use = { environment: process.env, log, signal };

@@ -2,7 +2,7 @@ import type { Playground } from '../client.js';
 import type { HostKind } from '../plan.js';
 import type { HostStatus } from '../protocol.js';
 
-/** Everything in a playground that depends on its cluster manager. */
+/** The settings and checks of a playground that are specific to one cluster manager. */
 export interface ClusterKind {
   /** The default number of application hosts in a playground. */
   readonly apps: number;
@@ -16,8 +16,8 @@ export interface ClusterKind {
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**
-   * What must still happen until the cluster has a primary and all nodes are online. `view` is the state that the first
-   * node reports.
+   * Returns what the cluster is still waiting for. Returns undefined once there is a primary and all nodes are online.
+   * `view` is the state that the first node reports.
    */
   missing(view: ClusterView, nodes: readonly HostStatus[]): Missing;
 }
@@ -42,8 +42,8 @@ export interface ClusterView {
 }
 
 /**
- * The part of the cluster that does not work yet. The text completes the sentence "waiting for ...". undefined: the
- * whole cluster works.
+ * The part of the cluster that does not work yet. The text completes the sentence "waiting for ...". The value is
+ * undefined if the whole cluster works.
  */
 export type Missing = string | undefined;
 

@@ -1,9 +1,9 @@
 import { lookTimeoutMs, offline, parseObject, type ClusterKind, type ClusterView } from './kind.js';
 
-/** The keys in etcd with the state of each member, and with the record of who may be promoted. */
+/** Keys in etcd. Each member reports its state under `reports`. `record` lists the members that may be promoted. */
 const [reports, record] = ['/pgcm/cluster/reports/', '/pgcm/entitlement'];
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
-/** A prefix includes all keys up to the same text with its last character increased: `0` comes after `/`. */
+/** To read all keys with the prefix `x/`, ask etcd for the range from `x/` to `x0`. In ASCII, `0` follows `/`. */
 const ranges = [
   { key: base64(reports), range_end: base64(reports.replace(/\/$/, '0')) },
   { key: base64(record) },
@@ -15,7 +15,7 @@ export const native: ClusterKind = {
   apps: 1,
   fences: false,
   daemons: { supervise: ['postgres'], proxy: ['postgres', 'app'] },
-  /** Asks etcd, because tests look at the cluster often, and `pgcm status` needs much more CPU time. */
+  /** Reads the state directly from etcd. Tests call this often, and `pgcm status` would use much more CPU time. */
   async look(playground, node) {
     const url = `http://${node}:2379/v3/kv/txn`;
     const argv = ['curl', '--silent', '--max-time', '5', '--data', question, url];

@@ -30,7 +30,7 @@ export function parseCrmMon(xml: string): CrmMonView {
   const online = [...nodes.matchAll(/<node [^>]*>/g)]
     .map(([tag]) => tag)
     .filter((tag) => attribute(tag, 'online') === 'true');
-  // Skip resource tags without content (`<resource .../>`). They stand for instances that run on no node.
+  // Skip resource tags without content (`<resource .../>`). They stand for stopped instances.
   const inRole = (...roles: readonly string[]): string[] =>
     [...xml.matchAll(/<resource ([^>]*[^/>])>([\s\S]*?)<\/resource>/g)]
       .filter(([, tag = '']) => roles.includes(attribute(tag, 'role') ?? ''))

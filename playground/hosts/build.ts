@@ -8,11 +8,11 @@ import type { Release } from '../release.js';
 /** Increase this number when a change of hosts-build.sh changes its result. */
 const recipe = 1;
 
-/** `apt install` needs no network for these packages and everything that they need. */
+/** The hosts can install these packages and their dependencies without network access. */
 const packages = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'];
 
 const deadlineMs = 30 * 60_000;
-/** How many builds stay in the cache for each release. Another playground may still use the one before the newest. */
+/** How many builds stay in the cache for each release. Another playground may still use the previous build. */
 const kept = 2;
 
 export interface BuildRequest {

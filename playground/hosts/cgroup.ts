@@ -4,8 +4,8 @@ import { runChecked } from '../exec.js';
 import type { PlaygroundPaths } from '../paths.js';
 
 /**
- * systemd needs a control group for each host. Unlike processes, mounts and network links, the kernel does not remove
- * control groups by itself.
+ * The file that stores the name of the playground's control group. systemd needs a control group for each host. When a
+ * playground ends, the kernel does not remove its control groups, so removeCgroup() must do that.
  */
 function fileOf(paths: PlaygroundPaths): string {
   return join(paths.directory, 'cgroup');
@@ -22,10 +22,10 @@ export function newCgroup(paths: PlaygroundPaths): string {
 export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
   if (!existsSync(fileOf(paths))) return;
   const commands = [
-    // Not every machine has mounted version 2 of cgroups, or it has mounted this version elsewhere.
+    // On some machines, cgroup v2 is mounted at another path, or not at all.
     'mount -t cgroup2 cgroup2 /sys/fs/cgroup',
     'cd "/sys/fs/cgroup/$0" || exit 0',
-    // The kernel needs a moment after the end of a process.
+    // After the last process has ended, the kernel needs a moment to mark the group as empty.
     'until grep -q "^populated 0" cgroup.events; do sleep 0.01; done',
     'cd ..',
     'find "$0" -depth -type d -exec rmdir {} +',

@@ -37,7 +37,7 @@ const defaultTimeoutMs = 60_000;
 export class Hosts {
   private constructor(
     readonly paths: PlaygroundPaths,
-    /** The first process: its PID on this machine. */
+    /** The PID of the playground's init process, as this machine sees it. */
     private readonly world: number,
   ) {}
 
@@ -78,7 +78,7 @@ export class Hosts {
 
   /**
    * Creates a host, and waits until it has booted. The address is in the network 10.0.0.0/24.
-   * @param original the new host gets a copy of this host's disk. Without it, the host is a clean Debian
+   * @param original an existing host whose disk is copied. By default, the new host is a clean Debian
    */
   async up(host: string, address: string, original?: string): Promise<void> {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));
@@ -165,7 +165,7 @@ function withoutVariables(arg: string): string {
   return arg.replaceAll('$', '$$$$');
 }
 
-/** The first process keeps running after this process has ended, until endWorld() ends it. */
+/** Starts the init process of the playground. It outlives the caller, and runs until endWorld() kills it. */
 async function startFirstProcess(paths: PlaygroundPaths, build: string): Promise<void> {
   makePrivate(paths.world);
   const child = spawn(

@@ -30,7 +30,7 @@ export async function debianPackage(): Promise<string> {
 
 /**
  * Boots the hosts of the README. On each host, /root/pgcm.deb is the package of pgcm.
- * @param options.isInstalled whether the package is installed
+ * @param options.isInstalled whether to install the package, too
  */
 export async function bootReadmeHosts(options: HostsOptions & { isInstalled: boolean }): Promise<Hosts> {
   const { isInstalled, log = () => undefined } = options;
@@ -64,7 +64,7 @@ export async function createCluster(hosts: Hosts, log: (line: string) => void): 
   };
   const [join = ''] = /pgcm join .*/.exec(await run('pg01', 'pgcm init')) ?? [];
   await Promise.all([run('pg02', join), run('pg03', join), run('app1', `${join} --app`)]);
-  // These hosts have joined at the same time, so each of them knows only some members of etcd. On other hosts, a timer
-  // soon starts this service.
+  // These hosts have joined at the same time, so each of them knows only some members of etcd. pgcm-renew updates the
+  // list. Start it now instead of waiting for its timer.
   await Promise.all(names.map((host) => run(host, 'systemctl start pgcm-renew')));
 }

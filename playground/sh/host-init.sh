@@ -2,9 +2,9 @@
 # The first program of a host (PID 1). At the end, it replaces itself with START, the start script of the host.
 # Usage: host-init.sh ROOT SHARE REPOSITORY NODE SEED ADDRESS VARIABLE=VALUE... START
 #
-# Runs in new net, pid, mount, uts and ipc namespaces, but still sees the mounts of the "world", which contains all
-# hosts of the playground (see world-init.sh). ROOT is the disk of the host. This disk is mounted in the world, so it
-# stays when the host is switched off.
+# Runs in new net, pid, mount, uts and ipc namespaces, but still sees the mounts of the "world": the namespaces that
+# surround all hosts of the playground (see world-init.sh). ROOT is the disk of the host. This disk is mounted in the
+# world, so it stays when the host is switched off.
 #
 # Reports its progress to the daemon of the playground through file descriptor 3: "pid N" at the start, and "booted"
 # before the start script runs. After "pid N", this script waits for a line on standard input. The daemon sends this

@@ -2,7 +2,7 @@
 # Control one test host, which systemd-nspawn boots. Runs in the namespaces of hosts-init.sh.
 # Usage: host.sh FOLDER HOST COMMAND [ARG...]
 #   FOLDER           see hosts-init.sh
-#   create IP [HOST] make a new host, and boot it. Its disk is a copy of the disk of HOST
+#   create IP [HOST] create a host, and boot it. If a second HOST is given, the new host gets a copy of its disk
 #   start            boot the host again, with the data on its disk
 #   run ARG...       run `systemd-run ARG...` on the host
 #   copy FILE PATH   copy a file of this machine to the host
@@ -40,7 +40,7 @@ create() { # IP [HOST]
     fi
     mkdir -p "$own/upper/etc"
     echo "$host" >"$own/upper/etc/hostname"
-    # All hosts see this file, also the hosts that are running.
+    # This file is /etc/hosts of all hosts. So running hosts see the new line, too.
     echo "$1 $host" >>"$folder/hosts"
     ip netns add "$host"
     ip link add "$host" type veth peer name eth0 netns "$host"

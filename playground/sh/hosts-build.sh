@@ -5,7 +5,7 @@
 #   DIRECTORY  the result is DIRECTORY/result. Its folder `root` is the root folder, and its folder `nspawn` contains
 #              systemd-nspawn. Everything else in DIRECTORY is temporary
 #   ARCHIVES   folder for downloaded .deb files; they are kept for the next build
-#   PACKAGE    a package that apt can install on the hosts, although they have no network. It is not installed yet.
+#   PACKAGE    a package to download, but not to install. The hosts can install it later without a network.
 # Runs in its own mount and PID namespaces.
 set -eu
 . "$(dirname "$0")/chroot.sh"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Install the Debian packages of the hosts into an overlay, without changing this machine.
+# Install the Debian packages of the hosts into an overlay (the "layer"), without changing this machine.
 # Usage: layer-build.sh MARKER DIRECTORY ARCHIVES BASE RELEASE PACKAGE...
 #   MARKER     lets `down` find this process
 #   DIRECTORY  the result is DIRECTORY/upper; everything else in DIRECTORY is temporary

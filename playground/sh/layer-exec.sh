@@ -1,10 +1,10 @@
 #!/bin/sh
-# Run one command with the packages of the layer, in a temporary root folder.
+# Run one command in a temporary root folder on top of the layer (the installed Debian packages of the hosts).
 # Usage: layer-exec.sh MARKER LAYER LAYER_WORK SCRATCH REPOSITORY NODE POSTGRESQL VARIABLE=VALUE... COMMAND...
 #   MARKER               lets other commands see that the layer is in use
 #   LAYER_WORK, SCRATCH  see mount_scratch in chroot.sh
 #   NODE                 the folder of Node.js, which contains bin/node
-#   POSTGRESQL           a folder with one more version of PostgreSQL; its name is the version. May be empty
+#   POSTGRESQL           the folder of an additional PostgreSQL, named after its version, or ""
 # Runs as PID 1 of its own mount, pid, net, uts and ipc namespaces. When this script ends, the kernel ends every process
 # that the command has left running.
 set -eu

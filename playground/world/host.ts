@@ -146,8 +146,8 @@ export class Host {
   }
 
   /**
-   * Switch the host off because the cluster manager has requested this. If the host is off already, it also counts as
-   * fenced, because the cluster manager gets the same answer.
+   * Switch the host off because the cluster manager has requested this. A host that was already off counts as fenced,
+   * too, because the request succeeds in both cases.
    */
   async fence(): Promise<void> {
     await this.powerOff('fenced');

@@ -29,7 +29,8 @@ export interface LosingDiskPlan {
 /**
  * A disk that loses all unsynced data when the power fails: ext4 on a loop device. The file behind the device contains
  * what was synced. Everything else is in the page cache, and drop() discards it. The next mount replays the journal, as
- * after a real power loss. The kernel removes the loop device after the last unmount, for example when the world ends.
+ * after a real power loss. The kernel removes the loop device after the last unmount, for example when the playground
+ * is removed.
  */
 export class LosingDisk {
   private mounted = false;

@@ -10,7 +10,7 @@ export function code(text: string): string {
   return `\`${text}\``;
 }
 
-/** A vertical bar would end the table cell, even in code. */
+/** A vertical bar would end the table cell, even between backticks. */
 export function escapeBars(text: string): string {
   return text.replaceAll('|', '\\|');
 }

@@ -8,8 +8,8 @@ import type { Metric } from '../../src/domain/metrics.js';
 import { code, replaceGenerated, table } from './markdown.js';
 
 /**
- * All metrics, each with the daemons that have it. This function reads only the names and descriptions of the metrics,
- * and no values. So it passes empty objects instead of the parts of a daemon.
+ * Returns all metrics, and which daemons export each metric. This function reads only the names and descriptions of the
+ * metrics, and no values. So it passes empty objects instead of the parts of a daemon.
  */
 export function allMetrics(): readonly { readonly metric: Metric; readonly daemons: readonly string[] }[] {
   const byDaemon = {

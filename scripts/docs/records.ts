@@ -198,8 +198,8 @@ function rowsOf(field: Schema, path: string, required: boolean): readonly Row[] 
 }
 
 /**
- * The rows of an object that has different fields in different cases. In each case, one field has a constant value,
- * which names the case.
+ * Returns the rows for an object with several variants. Each variant has one field with a constant value, which
+ * identifies the variant.
  */
 function variantsOf(variants: readonly Schema[], path: string): readonly Row[] {
   return variants.flatMap((variant) => {

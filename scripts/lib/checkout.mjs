@@ -12,7 +12,7 @@ export function inRepository(...parts) {
   return join(repository, ...parts);
 }
 
-/** The path of a compiled file, by the name of its source without `.ts`: compiled('bench/main') */
+/** Returns the path of a compiled file. `name` is the source file without `.ts`, for example 'bench/main'. */
 export function compiled(name) {
   return inRepository('dist', `${name}.js`);
 }
@@ -48,8 +48,8 @@ export function hashOf(files, ...texts) {
 }
 
 /**
- * If this program runs as root, makes the owner of the checkout the owner of this folder and of everything in it.
- * Otherwise the owner could not delete these files.
+ * Gives this folder and its contents to the user who owns the checkout. This is only done if the program runs as root,
+ * because that user could not delete root's files.
  */
 export function giveToOwner(path) {
   const { uid, gid } = statSync(repository);

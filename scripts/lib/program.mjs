@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 
 /**
  * Runs a program of this project in this terminal.
- * @param options how to start it, in addition to the options of `spawn`: `node` is the path of Node.js
+ * @param options the options of `spawn`, plus `node`, the path of Node.js
  * @returns its exit status, as in a shell
  */
 export function runProgram(file, args, { node = process.execPath, ...options } = {}) {

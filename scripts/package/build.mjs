@@ -105,7 +105,7 @@ function build(deb, { architecture, cache, version, texts, nodeVersion }) {
   run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, deb], environment);
 }
 
-/** The date of the last commit. Without git, now. */
+/** Returns the date of the last commit, or the current time if git is not available. */
 function dateOfCheckout() {
   const { stdout } = spawnSync('git', ['log', '-1', '--format=%ct'], { cwd: repository, encoding: 'utf8' });
   return new Date((Number(stdout) || Math.floor(Date.now() / 1000)) * 1000);

@@ -1,11 +1,11 @@
-// /usr/share/doc/pgcm/changelog.gz, in Debian's format, from CHANGELOG.md.
+// Converts CHANGELOG.md to Debian's format, for /usr/share/doc/pgcm/changelog.gz.
 import { readFileSync } from 'node:fs';
 import { inRepository } from '../lib/checkout.mjs';
 
-/** @returns the changes of the newest version, because CHANGELOG.md calls this version "Unreleased" until its release */
+/** Uses the first section of CHANGELOG.md, whatever its title. Before a release, the title is "Unreleased". */
 export function changelog({ version, maintainer, date, wrap }) {
   const [, newest = ''] = readFileSync(inRepository('CHANGELOG.md'), 'utf8').split(/^## .*\n/m);
-  // An item of a list, a title or a paragraph, each on one line.
+  // Put each list item, title and paragraph on a single line.
   const changes = newest
     .split(/\n(?=- |#)|\n\n+/)
     .map((part) => part.replace(/\s+/g, ' ').trim())

@@ -1,7 +1,7 @@
 import { argumentOptions, commandTexts, topics, type Topic } from '../../src/cli/commands.js';
 import { declaration, flagNames, type OptionName } from '../../src/config/options.js';
 
-/** What can follow an option, or a command with an argument. */
+/** The kind of value that an option or a command expects. */
 type Value =
   | { readonly kind: 'none' | 'file' | 'other' }
   | { readonly kind: 'words'; readonly words: string };
@@ -127,7 +127,7 @@ function summaryOf(name: OptionName): string {
   return declaration(name).explain.replace(/\.\s[\s\S]*|\.$/, '');
 }
 
-/** In a specification for _arguments of zsh, colons and brackets have a meaning. */
+/** Escapes colons and brackets, which are special characters for zsh's `_arguments`. */
 function escaped(text: string): string {
   return text.replace(/[:[\]\\]/g, '\\$&');
 }

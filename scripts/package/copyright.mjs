@@ -3,13 +3,13 @@ import { readFileSync } from 'node:fs';
 import { inRepository } from '../lib/checkout.mjs';
 
 /**
- * @typedef {object} Part a program or library of somebody else
- * @property {string} name with its version
+ * @typedef {object} Part a third-party program or library
+ * @property {string} name the name and the version
  * @property {string} licence the SPDX name
  * @property {string[]} texts the files with the text of the licence
  */
 
-/** The texts that every Debian host has. */
+/** Every Debian host already has the texts of these licences. */
 const common = [
   [/^Apache-2\.0/, 'Apache-2.0'],
   [/^GPL-3\.0/, 'GPL-3'],

@@ -18,7 +18,7 @@ export function addProgram(target) {
   return librariesInProgram();
 }
 
-/** The command, the units, the system users and the resource agent. */
+/** Adds the command, the systemd units, the system users and the resource agent. */
 export function addSystemFiles(root) {
   const units = readdirSync(inRepository('systemd'));
   const copies = {
@@ -52,7 +52,7 @@ export function addDocuments(root, { version, date, parts, texts }) {
   }
 }
 
-/** What dpkg reads and runs. */
+/** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */
 export function addControl(root, { version, architecture }) {
   const files = filesBelow(root);
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
@@ -91,7 +91,7 @@ function write(path, content) {
   writeFileSync(path, content);
 }
 
-/** Sets the mode of every file and folder, because the files of the checkout have the modes of its owner's umask. */
+/** Sets the mode of every file and folder, because the modes in the checkout depend on the user's umask. */
 export function setModes(folder) {
   chmodSync(folder, 0o755);
   for (const entry of readdirSync(folder, { withFileTypes: true })) {

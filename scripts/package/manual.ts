@@ -57,7 +57,10 @@ function optionParagraph(name: OptionName): readonly string[] {
   ];
 }
 
-/** Text between backticks becomes bold. A line must not begin with a dot or a quote, because this would be a command. */
+/**
+ * Text between backticks becomes bold. A dot or quote at the start of a line is escaped, because roff would read that
+ * line as a command.
+ */
 function roff(text: string): string {
   return text
     .replaceAll('\\', '\\e')

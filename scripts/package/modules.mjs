@@ -25,7 +25,7 @@ export function librariesInProgram() {
     });
 }
 
-/** Without the packages that are installed inside this package. They have their own lines in package-lock.json. */
+/** Lists the files of a package. Skips nested packages, because package-lock.json lists them separately. */
 function ownFiles(folder) {
   return filesBelow(folder)
     .map((file) => file.slice(folder.length + 1))

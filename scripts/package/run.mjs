@@ -10,7 +10,7 @@ const installation = {
 };
 
 /**
- * Runs a program to its end.
+ * Runs a program, and waits until it exits.
  * @param environment more variables
  * @returns what it printed
  */

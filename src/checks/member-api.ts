@@ -2,8 +2,9 @@ import { hasCode, PgcmError } from '../domain/errors.js';
 import type { NodeApi } from '../domain/node-api.js';
 
 /**
- * The API of a member for which several supervises handle requests. Each call goes to the first supervise in a list. If
- * this supervise does not answer, pgcm moves it to the end of the list, and calls the next supervise.
+ * Returns the API of a member that has no `pgcm supervise` of its own, as with Patroni. Several supervise processes on
+ * other hosts (`speakers`) can answer for this member. Each call goes to the first supervise in a list. If this
+ * supervise does not answer, pgcm moves it to the end of the list, and calls the next supervise.
  */
 export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi {
   let apis = speakers.flatMap((api) => api.on?.(member) ?? []);

@@ -42,8 +42,8 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * Set for a supervise that cannot answer for the members now, although another supervise can. A switchover does not
-   * need such a supervise. Only for clusters in which each supervise answers for all members.
+   * Only used if every `pgcm supervise` answers for all members, as with Patroni. True means that this supervise cannot
+   * answer now, but another one can. So a switchover does not need this one.
    */
   readonly isSpare?: true;
 }
@@ -79,7 +79,7 @@ export interface Facts {
   readonly voters: Answer<number>;
 }
 
-/** Where to look. If a store is missing here, its values are not read. */
+/** The nodes and etcd stores that `observe()` reads. Stores that are left out are not read. */
 export interface Sources {
   readonly apis: readonly NodeApi[];
   readonly routes?: Pick<RouteStore, 'read'>;
@@ -127,7 +127,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 
 /**
  * Asks each node. If a supervise handles requests for members on other hosts, the result contains these members instead
- * of the supervise. A supervise without a connection to the cluster manager handles requests for no member.
+ * of the supervise. This requires that the supervise reaches the cluster manager.
  */
 async function askNodes(
   apis: readonly NodeApi[],
@@ -221,7 +221,7 @@ function byReason(failures: readonly (readonly string[])[]): readonly string[] {
   });
 }
 
-/** The name of a node in findings. If the node has reported no name: its endpoint. */
+/** Returns the name of a node for messages, or its endpoint if the node has reported no name. */
 export function labelOf({ name, api }: NodeFacts): string {
   return name || api.endpoint;
 }

@@ -95,7 +95,7 @@ export async function clusterStatus(
   };
 }
 
-/** pgcm renews a certificate much earlier than this. So something is wrong with the renewal. */
+/** A certificate that expires within this time is reported, because pgcm should have renewed it long ago. */
 const SOON: Milliseconds = 30 * 24 * 3_600_000;
 
 function certificatesOf({ nodes }: Facts): ClusterStatus['certificates'] {
@@ -112,7 +112,7 @@ function describeExpiry({ host, expires }: ClusterStatus['certificates'][number]
   );
 }
 
-/** With fewer voting members, etcd does not survive the loss of any one of them. */
+/** etcd needs this many voting members to survive the loss of one member. */
 const ENOUGH_VOTERS = 3;
 
 function notesAbout(facts: Facts): ClusterStatus['notes'] {

@@ -49,7 +49,7 @@ export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stder
   }
 };
 
-/** What `adopt` needs to know about the members. There may be no record that says who the primary is. */
+/** Describes the members for `adopt`. Ignores the record in etcd that names the primary, because it may be lost. */
 function nativeMembers(
   config: ConfigOf<'adopt'>,
   store: CoordinationStore,

@@ -40,7 +40,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'HOST is a database host of the cluster. Run `pgcm token` there: it prints this command with a token. This host then ' +
         'copies the data of the primary and becomes a standby. Clients do not notice this. Needs root.',
-      'With --app, this host gets only PgBouncer, which always leads to the primary.',
+      'With --app, this host gets only PgBouncer, which always connects to the primary.',
     ],
     statuses: usual,
   },
@@ -64,15 +64,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'remove a lost host from the cluster',
     about: [
       'For a host that will not come back. Run this command on another database host, as root. If the host still works, run ' +
-        '`pgcm leave` there instead. If pgcm has created etcd, a removed application host loses its rights ' +
-        'there. But its certificate stays valid, so the host can still read the state of the cluster.',
+        '`pgcm leave` there instead. If pgcm has set up etcd, a removed application host loses its rights ' +
+        'in etcd. But its certificate stays valid, so the host can still read the state of the cluster.',
     ],
     statuses: usual,
   },
   renew: {
     summary: 'renew the certificate of this host if necessary',
     about: [
-      'systemd runs this command every 5 minutes. It also notes new members of etcd in the configuration.',
+      'systemd runs this command every 5 minutes. The command also adds new etcd members to the configuration.',
     ],
     statuses: usual,
   },

@@ -36,7 +36,7 @@ const ANSWER = 1_000;
 /** How long a single member of etcd may take to answer. */
 const ETCD_ANSWER = 500;
 
-/** A single step of the loop that runs PostgreSQL can take this long, for example a clean stop. */
+/** One iteration of the loop that manages PostgreSQL may take this long, for example for a clean shutdown. */
 const LONGEST_TURN = 120_000;
 
 const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';
@@ -59,7 +59,8 @@ export async function nativeOptions(
   const stateDirectory = config['agent-state-dir'];
   const local = replicationOptions(config, tls);
   const lock = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
-  // Before a promotion, a member asks the other members, while clients wait. Open connections make this faster.
+  // Keep the connections to the other members open. A standby queries these members before its promotion, and clients
+  // wait during that time.
   const apis = new Map<string, NodeApi>();
   const apiOf = (endpoint: string): NodeApi => {
     const api = apis.get(endpoint) ?? nodeApi(endpoint, identity);
@@ -83,8 +84,8 @@ export async function nativeOptions(
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_ANSWER, signal),
-    // A new leader starts every lease again. So do not change the leader while `pgcm failover` runs. If it is killed,
-    // its lock would stay longer, and clients would wait longer.
+    // A new etcd leader resets the expiry of every lease. So do not change the leader while `pgcm failover` runs. If
+    // that command were killed, its lock would expire later, and clients would wait longer.
     leadElsewhere: async (signal) =>
       (await lock.owner(signal)) === undefined ? etcd.leadElsewhere(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],
@@ -125,7 +126,7 @@ export function serverOptions(
   };
 }
 
-/** Prefers the full name of this host if cluster-members lists this host by its full name. */
+/** Returns member-name, or else the host name. The domain is kept only if cluster-members includes it. */
 export function memberName(
   config: { readonly 'member-name': string; readonly 'cluster-members'?: readonly string[] },
   host = hostname(),
@@ -167,7 +168,7 @@ function memberAddress(given: string): Address {
   );
 }
 
-/** Identifies this host, also after a restart. So pgcm notices if two hosts have the same member name. */
+/** Returns an id of this host that survives restarts. pgcm uses it to detect two hosts with the same member name. */
 async function hostId(stateDirectory: string): Promise<string> {
   const file = join(stateDirectory, 'host');
   const known = (await ifExists(readFile(file, 'utf8')))?.trim();

@@ -137,8 +137,8 @@ function readWords(args: readonly string[]): Words {
 }
 
 /**
- * Whether the value of this option may be a password. For an unknown option, the known option with the most similar
- * name decides. If no name is similar, the value may be a password.
+ * Whether the value of this option may be a password. An unknown option is treated like the known option with the most
+ * similar name. If no name is similar, the function returns true.
  */
 function mayBePassword(name: string): boolean {
   if (name === 'help' || name === 'version') return false;
@@ -173,9 +173,9 @@ function parse(
 }
 
 /**
- * Corrects two mistakes of parseArgs, and parses the remaining words again. parseArgs reads `--a --b` as option a with
- * the value "--b". For pgcm, the value of a is missing. parseArgs also reads `-abc` as three options. For pgcm, `-abc`
- * is one unknown option.
+ * Corrects two mistakes of parseArgs, and parses the remaining words again. parseArgs reads `--a --b` as `--a` with
+ * the value "--b". pgcm reports instead that `--a` has no value. parseArgs also reads `-abc` as three options. For
+ * pgcm, `-abc` is one unknown option.
  */
 function tokensOf(args: readonly string[], offset = 0): readonly Token[] {
   const tokens: Token[] = [];

@@ -130,8 +130,8 @@ export function bouncersOf(
 }
 
 /**
- * The files of `api-tls-*` or `etcd-tls-*`. Undefined if none of these options is set. A daemon also runs the result as
- * a service, which reloads the files.
+ * Loads the files that the options `api-tls-*` or `etcd-tls-*` name. Returns undefined if none of these options is set.
+ * The result is also a service, which daemons run to reload the files.
  */
 export async function certificates<P extends 'api' | 'etcd'>(
   prefix: P,
@@ -171,7 +171,7 @@ export async function apiIdentity(
 }
 
 /**
- * Returns failover-api-endpoints. With cluster-manager = "native", an administrator need not set this option. Then this
+ * Returns failover-api-endpoints. With cluster-manager = "native", this option is optional. If it is not set, this
  * function returns the endpoints of the members that etcd lists. If etcd does not answer, pgcm assumes that the members
  * run on the hosts of etcd, as after `pgcm init`.
  */

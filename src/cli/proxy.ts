@@ -105,7 +105,9 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   }
 };
 
-/** After a switchover, clients and etcd are busy for a moment. */
+/**
+ * The delay before the proxy chooses an etcd member again, because clients and etcd are busy just after a switchover.
+ */
 const CALM: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 10_000;
 
@@ -171,9 +173,9 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
 const HANDSHAKE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Checks the primary if probe-user is not set: begins a login, and does not complete it. The login uses the role
- * postgres, because almost every cluster has this role. If the role does not exist, PostgreSQL writes a line to its log
- * for each probe.
+ * Without probe-user, the proxy checks the primary with this probe. It begins a login, but does not complete it. The
+ * login uses the role postgres, because almost every cluster has this role. If the role does not exist, PostgreSQL
+ * writes a line to its log for each probe.
  */
 function handshakeProbe(config: ConfigOf<'proxy'>): HandshakeProbe {
   return new HandshakeProbe({

@@ -116,7 +116,7 @@ async function start(
   });
 }
 
-/** The commands whose log somebody may read later. The other commands only print their result, and problems. */
+/** These commands write a full log. The other commands print only their result, warnings and errors. */
 const LOGGING: readonly CommandName[] = [
   'supervise',
   'proxy',

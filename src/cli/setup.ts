@@ -13,7 +13,7 @@ import type { Output } from './context.js';
 import { memberName } from './native.js';
 import { openEtcd } from './parts.js';
 
-/** Parts that the commands for installing pgcm have in common. */
+/** Code that is shared by the installation commands, such as `pgcm init` and `pgcm join`. */
 
 /** @throws PgcmError `usage` */
 export function requireRoot(command: string): void {
@@ -38,7 +38,7 @@ export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEt
   return settings && { settings, open: () => openEtcd(config, silent) };
 }
 
-/** Errors reach the administrator as the error of a step. So the log would only repeat them. */
+/** A log that discards everything. The installation commands already print the error of a failed step. */
 export const silent: Log = {
   info: () => undefined,
   warn: () => undefined,
@@ -51,7 +51,7 @@ export function showPlan(steps: readonly Step[], stdout: Output): void {
   stdout.write('\nThis was only the plan. Nothing was changed.\n');
 }
 
-/** The join service has to read the token, so its user creates the token. */
+/** Creates a token as the system user pgcm, because the join service runs as this user and must read the token. */
 export async function newToken(system: System, flags: readonly string[] = []): Promise<string> {
   const pgcm = programFile();
   return system.run(execPath, [pgcm, 'token', '--config-file', places.config, ...flags], { as: 'pgcm' });

@@ -122,8 +122,8 @@ export interface SuperviseMetricsParts extends SuperviseMetricsSources {
 }
 
 /**
- * All metrics of supervise. pgcm reads the parts only when somebody scrapes the metrics. So the documentation can list
- * the metrics without a running supervise.
+ * All metrics of supervise. pgcm reads the values from `parts` only when somebody scrapes the metrics. So the
+ * documentation can list the metrics without a running supervise.
  */
 export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metric[] {
   const { version, vitals, etcd, cluster, postgres, reached, janitor, keeper } = parts;

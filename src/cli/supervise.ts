@@ -88,7 +88,7 @@ interface Opened {
 const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
   [apiTls, etcdTls].filter((one) => one !== undefined);
 
-/** supervise on a Postgres node. src/node/daemon.ts connects the parts. */
+/** Runs supervise on a Postgres node. src/node/daemon.ts connects the parts. */
 async function besidePostgres(opened: Opened): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;
@@ -126,7 +126,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
   }
 }
 
-/** supervise on any host, for members on other hosts. src/node/remote-daemon.ts connects the parts. */
+/** Runs a supervise that handles members on other hosts. src/node/remote-daemon.ts connects the parts. */
 async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;

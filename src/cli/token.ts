@@ -7,7 +7,10 @@ import { Tokens } from '../setup/tokens.js';
 import type { Command } from './context.js';
 import { newToken, requireRoot, thisHost } from './setup.js';
 
-/** root starts this command again as the user of the join service, and prints the complete command for the new host. */
+/**
+ * Creates a token. If root runs this command, the command runs itself again as the user of the join service. Then it
+ * prints the complete `pgcm join` command for the new host.
+ */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;
   const system = new System(signal);

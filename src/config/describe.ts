@@ -1,13 +1,13 @@
 import { commandNames, declaration, type OptionName } from './options.js';
 
-/** The default for help texts: `5s`, `none`, `the value of pause-expiry`. */
+/** Formats the default of an option for help texts, for example `5s`, `none`, `the value of pause-expiry`. */
 export function defaultText(name: OptionName): string {
   const { kind, default: value, follows } = declaration(name);
   if (follows !== undefined) return `the value of ${follows}`;
   return kind.toText(value) || 'none';
 }
 
-/** `all commands`, `all commands except init and join`, or `supervise and proxy`. */
+/** Names the commands that use an option, for example `all commands except init and join` or `supervise and proxy`. */
 export function usersText(name: OptionName): string {
   const { commands } = declaration(name);
   const others = commandNames.filter((command) => !commands.includes(command));

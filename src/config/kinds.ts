@@ -17,7 +17,7 @@ export interface Kind<T> {
   readonly label: string;
   /** If true, the value must never be printed. */
   readonly secret: boolean;
-  /** Whether all values count if the flag is given several times. If false, only the last value counts. */
+  /** If true, a repeated flag adds values. If false, only the last value counts. */
   readonly list: boolean;
   /** Reads the value of a flag or an environment variable. */
   read(text: string): Reading<T>;
@@ -32,7 +32,7 @@ export interface Kind<T> {
 const right = <T>(value: T): Reading<T> => ({ ok: true, value });
 const wrong = (why: string): { readonly ok: false; readonly why: string } => ({ ok: false, why });
 
-/** setTimeout fires immediately for more than 2^31-1 ms, which is a little more than 24 days. */
+/** The longest allowed duration. setTimeout fires immediately if the delay exceeds 2^31-1 ms (about 24.8 days). */
 const LONGEST: Milliseconds = 24 * 24 * 3_600_000;
 
 /** A number of bytes, written as in postgresql.conf: `16MB`. */
@@ -141,7 +141,7 @@ export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Millisec
   return textKind('DURATION', read, formatDuration, {
     readToml: (value) => {
       if (typeof value === 'string') return read(value);
-      // pgsql-cluster-manager read a number without a unit as nanoseconds. pgcm refuses such a number, because the
+      // pgsql-cluster-manager treats a number without a unit as nanoseconds. pgcm refuses such a number, because the
       // administrator probably meant seconds.
       if (typeof value === 'number') return wrong(`${value} has no unit, did you mean "${value}s"?`);
       return wrong(`expected a duration between quotes, found ${nature(value)}`);

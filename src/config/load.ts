@@ -78,8 +78,8 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   };
   problems.push(...relations.flatMap(holds));
   warnings.push(...oddities.flatMap(holds), ...withoutEffect(origins));
-  // Read the password files only after `relations` and `oddities` are checked. They are about the options that the
-  // administrator has set, not about the contents of password files.
+  // Read the password files only after `relations` and `oddities` are checked. Those checks are about the options that
+  // the administrator has set, not about the contents of password files.
   if (command !== undefined) {
     const found = await useFiles({ values, origins }, command, signal);
     problems.push(...found.problems);

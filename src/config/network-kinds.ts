@@ -4,7 +4,7 @@ import { describeError } from '../domain/errors.js';
 import { text, type Kind, type Reading } from './kinds.js';
 import type { CommandName } from './options.js';
 
-/** A text that contains an address, a network or a URL. The value is kept as the administrator wrote it. */
+/** A kind of option whose value is an address, a network or a URL. The value is kept as the administrator wrote it. */
 function place(label: string, refusal: (value: string) => string | undefined): Kind<string> {
   const base = text({ empty: 'refused' }, label);
   const read = (value: string): Reading<string> => {

@@ -57,8 +57,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly kind: Kind<T>;
   readonly default: T;
   /**
-   * The name of another option. If this option is not set, it takes the value of that other option. If that value is 0,
-   * this option keeps its default.
+   * The name of another option. If this option is not set, it takes the value of that other option. Exception: if the
+   * other option is 0, this option keeps its default.
    */
   readonly follows?: string;
   readonly commands: readonly C[];
@@ -66,7 +66,7 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly explain: string;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
-  /** For an option that names a file: the secret option whose value is the first line of this file. */
+  /** The name of a secret option, such as a password. pgcm reads the secret from the first line of this file. */
   readonly secretFor?: string;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;

@@ -3,8 +3,8 @@ import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
 
 /**
- * A condition for one or more options. pgcm checks the condition only if the command has all these options, and their
- * values are valid.
+ * A condition for one or more options. pgcm skips the check if the command lacks one of these options, or if one of the
+ * values is invalid.
  */
 interface Relation {
   readonly between: readonly OptionName[];

@@ -11,7 +11,7 @@ const COMMENT_WIDTH = 98;
  * as a comment. Some options are commented out:
  * - passwords, because their value is not shown;
  * - config-file;
- * - options that are not set and have no effect;
+ * - obsolete options that are not set;
  * - options that are not set and take the value of another option. If you change the other option in this file, these
  *   options change, too.
  */

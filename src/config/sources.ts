@@ -96,8 +96,8 @@ export function fromFile(file: TomlFile): Source {
       const hint = commandOrTable(key, value) ?? didYouMean(suggest(key, optionNames));
       problems.push(`${where}: no such option${hint}`);
     } else if (key === 'config-file') {
-      // Allow an empty value and the name of this file, because the output of show-config in pgsql-cluster-manager
-      // contains the key with one of these values.
+      // Allow an empty value and the name of this file. pgsql-cluster-manager prints one of these two values in its
+      // show-config output.
       if (value !== '' && value !== path)
         problems.push(`${where}: a configuration file cannot name another configuration file`);
     } else {

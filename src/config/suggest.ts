@@ -9,7 +9,7 @@ export function suggest(unknown: string, known: readonly string[]): string | und
   return near[0]?.name;
 }
 
-/** `, did you mean etcd-timeout?`, or an empty text. */
+/** Returns a hint such as `, did you mean etcd-timeout?`. Returns an empty text if there is no suggestion. */
 export function didYouMean(suggestion: string | undefined): string {
   return suggestion === undefined ? '' : `, did you mean ${suggestion}?`;
 }

@@ -7,8 +7,8 @@ export type Address = string & { readonly __brand: 'Address' };
 const MAX_LENGTH = 45;
 
 /**
- * Parses an address from another program, for example the route in etcd. The result is written to configuration
- * files, so everything except a single usable address is refused.
+ * Parses an address from another program, for example the primary's address in etcd. The result is written to
+ * configuration files, so everything except a single usable address is refused.
  *
  * @throws PgcmError `bad-address`
  */
@@ -26,8 +26,8 @@ export function isLoopback(hostPort: string): boolean {
 }
 
 /**
- * Whether a connection from `address` comes from the host with the address `expected`. All members of a test cluster
- * can run on one host. Then the kernel chooses one of its loopback addresses.
+ * Whether a connection from `address` comes from the host with the address `expected`. All loopback addresses count as
+ * the same host. If a test cluster runs on one host, the kernel may use any of them as the source address.
  */
 export function isSameHost(address: string | undefined, expected: string): boolean {
   const isLocal = (one: string | undefined): boolean => one?.startsWith('127.') === true || one === '::1';

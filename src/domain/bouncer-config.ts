@@ -1,7 +1,7 @@
 import type { PauseScope } from './bouncer.js';
 import type { RouteView } from './route-view.js';
 
-/** The hosts to which PgBouncer's databases lead, according to its configuration file. */
+/** Which databases in PgBouncer's configuration file point to the primary. */
 export interface Leads {
   /** The databases that lead to the primary, each with the host as it is written in the file. */
   readonly databases: ReadonlyMap<string, string>;
@@ -16,9 +16,7 @@ export interface Leads {
 export interface WrittenConfig {
   readonly outcome: 'written' | 'unchanged';
   readonly leads: Leads;
-  /**
-   * Why the present template is invalid. Then pgcm has used its last valid version. Undefined: the template is valid.
-   */
+  /** Set if the template is invalid now, and says why. In that case, pgcm has used the last valid template. */
   readonly staleTemplate: string | undefined;
 }
 

@@ -1,15 +1,15 @@
 import type { Milliseconds } from './time.js';
 
 /**
- * server_login_retry in seconds while clients are paused. After a failed login, PgBouncer does not connect again
- * before this time is over (15 s by default), even if the server is already back. Logins fail during a switchover, so
- * the time must be short.
+ * The value of server_login_retry (in seconds) while clients are paused. After a failed login, PgBouncer does not
+ * connect again before this time is over (15 s by default), even if the server is already back. Logins fail during a
+ * switchover, so the time must be short.
  */
 export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
 
 export type PoolMode = 'session' | 'transaction' | 'statement';
 
-/** The databases of a pause. `all` includes databases that PgBouncer creates from `*` later. */
+/** The databases to pause. `all` includes databases that PgBouncer creates from `*` later. */
 export type PauseScope = 'all' | readonly string[];
 
 /** One entry of PgBouncer's SHOW DATABASES. The entry `pgbouncer`, which is the admin console itself, is left out. */
@@ -59,8 +59,8 @@ export interface Bouncer {
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
 
   /**
-   * PAUSE without waiting for open transactions. Used when the primary is lost, because its transactions would never
-   * end. New statements wait as soon as this call returns.
+   * Sends PAUSE, but does not wait for open transactions. Used when the primary is lost, because its transactions would
+   * never end. New statements wait as soon as this call returns.
    */
   hold(scope: PauseScope, signal: AbortSignal): Promise<void>;
 

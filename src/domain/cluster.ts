@@ -48,7 +48,10 @@ export interface Topology {
    * `ClusterManager.switchover` first waits until this standby has all WAL.
    */
   readonly asyncTargets?: boolean | undefined;
-  /** A new primary is published only after it has accepted a write. So clients can continue as soon as it is published. */
+  /**
+   * If true, pgcm publishes the address of a new primary only after this primary has accepted a write. So clients can
+   * continue as soon as the address is published.
+   */
   readonly provenRoutes?: boolean | undefined;
   /** How long the cluster manager may take to replace a lost primary. */
   readonly replacedWithin?: Milliseconds | undefined;
@@ -69,7 +72,7 @@ export interface ClusterView {
 
 /** An attempt to get a view. A failed attempt is an error, never an empty view. */
 export type ViewAttempt = {
-  /** When the attempt began, on the monotonic clock. The view may lack everything that happened since then. */
+  /** When the attempt began, on the monotonic clock. The view may not show later changes. */
   readonly began: Milliseconds;
 } & (
   | { readonly kind: 'seen'; readonly view: ClusterView }
@@ -77,9 +80,9 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. Some cluster managers have to be polled. Their implementations use these hints to
- * poll often while clients wait, and rarely while PostgreSQL is promoted, because polls take CPU time. Other cluster
- * managers can ignore the hints.
+ * What pgcm expects to happen next. If a cluster manager has to be polled, these hints set the rate. pgcm polls often
+ * while clients wait. It polls rarely during a promotion, because polls take CPU time. Other cluster managers can
+ * ignore the hints.
  */
 export type ClusterHint =
   /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
@@ -106,7 +109,7 @@ export interface ClusterManager {
   /** While the cluster manager works, `follow` reports at least this often. */
   readonly maxSilence: Milliseconds;
 
-  /** The name of the member on this host. Without a member on this host: a text that is not the name of any member. */
+  /** The name of the member on this host. If this host is not a member, returns a name that no member has. */
   localName(signal: AbortSignal): Promise<string>;
 
   /** Gets a new view. @throws PgcmError `unavailable`, `timed-out`, `invalid-answer` */
@@ -120,13 +123,13 @@ export interface ClusterManager {
 
   hint(hint: ClusterHint): void;
 
-  /** Gets a view and everything that would prevent a switchover now. @throws PgcmError like `look` */
+  /** Gets a view, and lists everything that would prevent a switchover now. @throws PgcmError like `look` */
   inspect(signal: AbortSignal): Promise<ManagerInspection>;
 
   /**
    * Requests that `member` becomes the primary. Returns when the request is accepted, not when the move is done. The
-   * cluster manager stores the request, so this process does not have to remember it. The request ends even if nobody
-   * withdraws it. It is safe to repeat the request, even from another host.
+   * cluster manager stores the request, so this process does not have to remember it. If nobody withdraws the request,
+   * it ends by itself. It is safe to repeat the request, even from another host.
    */
   switchover(member: string, id: string, signal: AbortSignal): Promise<void>;
 
@@ -160,15 +163,15 @@ export interface ClusterManager {
   readonly builtIn?: BuiltInManager | undefined;
 }
 
-/** A cluster manager that runs in this process. It starts an old primary as a standby without a request. */
+/** A cluster manager that runs in this process. It restarts an old primary as a standby automatically. */
 export interface BuiltInManager {
-  /** Runs PostgreSQL on this host until the signal is aborted. PostgreSQL continues after that. */
+  /** Runs PostgreSQL on this host until the signal is aborted. PostgreSQL is not stopped then. */
   readonly service: { readonly name: string; run(signal: AbortSignal): Promise<void> };
 
-  /** Calls the listener each time this manager has promoted PostgreSQL. Clients wait for the new primary then. */
+  /** Calls the listener each time this manager has promoted PostgreSQL. Clients are waiting at that moment. */
   onPromotion(listener: () => void): void;
 
-  /** The newest record of who may be promoted that this member, or another member that answers, has ever seen. */
+  /** A record in etcd lists who may be promoted. Returns the newest version that any reachable member has seen. */
   readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
 }
 
@@ -180,11 +183,14 @@ export interface RemoteMembers {
   /** The members that are known now. */
   readonly names: readonly string[];
 
-  /** The cluster manager, as if pgcm ran on the host of this member. `localName` returns the name of the member. */
+  /**
+   * Returns a ClusterManager that acts as if pgcm ran on the host of this member. `localName` returns the name of the
+   * member.
+   */
   on(member: string): ClusterManager;
 
   /**
-   * The state of this member, not older than the call. Fast enough to be called many times a second.
+   * Returns the current state of this member, never an earlier answer. Fast enough to be called many times a second.
    * @throws PgcmError like `look`
    */
   probe(member: string, signal: AbortSignal): Promise<Probe>;

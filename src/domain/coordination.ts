@@ -20,23 +20,25 @@ export interface MemberReport {
   readonly name: string;
   /** For people and for `pgcm status`: standby, primary, stopped, ... */
   readonly state: string;
-  /** The timeline that this member writes as a primary. 0: this member is no primary, or its disk hangs. */
+  /** The timeline that this member writes as a primary. 0: this member is not a primary, or its disk hangs. */
   readonly primaryOf: number;
   /** Whether this member is a standby that receives WAL. */
   readonly streams: boolean;
   /**
-   * The record in etcd says who may be promoted. This is the timeline in the newest record that this member has seen.
-   * If the current record has a higher timeline, this report is from before the last promotion, and is outdated.
+   * A record in etcd lists who may be promoted. This field holds the timeline from the newest record that this member
+   * has seen. If the current record has a higher timeline, this report is older than the last promotion.
    */
   readonly record: number;
   /** How much WAL this standby had when it last lost contact with the primary. 0: not known. */
   readonly position: bigint;
   /**
-   * If this member cannot reach the host of the primary, it asks the primary through etcd whether it is alive. This is
-   * the number of the last question. 0: none.
+   * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
+   * is the sequence number of the last such question. 0: none.
    */
   readonly asks: number;
-  /** The highest number of a question that this primary has answered. 0: none, or this member is no primary. */
+  /**
+   * The highest sequence number (see `asks`) that this primary has answered. 0: none, or this member is not a primary.
+   */
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
   readonly doing: string;

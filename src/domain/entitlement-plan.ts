@@ -8,9 +8,9 @@ export interface Situation {
   readonly record: Entitlement;
   /** The present value of synchronous_standby_names. */
   readonly names: string;
-  /** The standbys in the record that are streaming. */
+  /** The entitled standbys that are streaming. */
   readonly there: ReadonlySet<string>;
-  /** Standbys that could be added to the record. The best standby comes first. */
+  /** Standbys that could become entitled. The best standby comes first. */
   readonly candidates: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;

@@ -29,8 +29,8 @@ export interface Claim {
 }
 
 /**
- * After a claim, the claiming member has this time to confirm its promotion. Until then, no other member changes the
- * record without need. Otherwise the promotion could fail.
+ * Before its promotion, a member writes a claim to the record. It then has this long to confirm the promotion.
+ * Meanwhile, other members avoid changing the record, because a change could make the promotion fail.
  */
 export const CLAIM_VALID: Milliseconds = 2_000;
 
@@ -49,8 +49,8 @@ export interface SeenRecord {
 }
 
 /**
- * The reason not to trust a record: the record is older than one that this node has seen, or it belongs to another
- * cluster.
+ * Returns why a record cannot be trusted, or undefined if it can. The record may be older than one that this node has
+ * seen, or it may belong to another cluster.
  */
 export function whyOlder(
   { system, counter, highest }: Entitlement,
@@ -66,7 +66,7 @@ export function whyOlder(
   );
 }
 
-/** The record in etcd. With an invalid record, nobody may be promoted or entitled. */
+/** The record in etcd. While it is invalid, no member may be promoted or added to it. */
 export type EntitlementReading =
   | { readonly kind: 'record'; readonly record: Entitlement; readonly revision: Revision }
   | { readonly kind: 'missing'; readonly revision: Revision }
@@ -97,7 +97,7 @@ export interface EntitlementStore {
 
   /**
    * Writes the record if it still has the expected revision (0n: there is no record).
-   * @param request the id of a request to move the primary. If it was withdrawn, the write is refused.
+   * @param request the id of a request to move the primary. If that request was withdrawn, the write is refused.
    * @throws PgcmError `unavailable`, `aborted`: the write was not applied, and will not be applied later
    */
   write(
@@ -107,13 +107,13 @@ export interface EntitlementStore {
     request?: string,
   ): Promise<EntitlementOutcome>;
 
-  /** Like `write`. Also deletes the published topology, because it may describe other data than this record. */
+  /** Like `write`. Also deletes the published topology, which may describe data that the new primary lacks. */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }
 
 /**
- * Creates the next record of a confirmed primary, with this list of entitled members. The record has no claim, because
- * no member is being promoted.
+ * Returns the next version of the record, with the same primary and this list of entitled members. The record has no
+ * claim, because no member is being promoted.
  */
 export function entitling(record: Entitlement, entitled: ReadonlyMap<string, bigint>): Entitlement {
   return { ...record, counter: record.counter + 1, claim: undefined, entitled };

@@ -1,7 +1,7 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. Some of these
- * names contain the name of one cluster manager. In the log, `managerLog` replaces this name by the name of the cluster
- * manager that runs.
+ * The names of all events in the log. They must not change, because administrators filter logs by them. Some events are
+ * named after one particular cluster manager. `managerLog` replaces that part with the name of the cluster manager in
+ * use.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

@@ -1,4 +1,4 @@
-/** The answer to a health check. If something is not known, the answer is negative. */
+/** The answer to a health check. If the state is not known, the check fails. */
 export interface HealthAnswer {
   readonly ok: boolean;
   /** The reason, on one line. */
@@ -8,5 +8,8 @@ export interface HealthAnswer {
 export const yes = (text: string): HealthAnswer => ({ ok: true, text });
 export const no = (text: string): HealthAnswer => ({ ok: false, text });
 
-/** The maximum age of the information that a health check uses, in ms. For an exception, see NodeAnswers. */
+/**
+ * The maximum age of the information that a health check uses, in ms. This limit does not apply to the published
+ * address of the primary (see NodeAnswers), or to the proxy's `ready` check.
+ */
 export const OLDEST_HEARD = 2_000;

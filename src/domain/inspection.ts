@@ -66,7 +66,7 @@ export interface Obstacle {
   readonly text: string;
   /** Which command to run, or what to wait for. */
   readonly wayOut: string;
-  /** See Finding.weight. Undefined: the obstacle forbids a switchover. */
+  /** How serious the obstacle is (see Finding.weight). Undefined: the obstacle forbids a switchover. */
   readonly weight?: 'overridable' | 'notice' | undefined;
 }
 
@@ -82,7 +82,7 @@ export interface BouncerInspection {
   readonly name: string;
   /** Why the console of this PgBouncer did not answer. Empty: the console answered. */
   readonly error: string;
-  /** The databases with session pooling that lead to the primary. A PAUSE waits until their clients disconnect. */
+  /** The databases that point to the primary and use session pooling. A PAUSE waits until their clients disconnect. */
   readonly sessionPooled: readonly string[];
   /** query_wait_timeout. 0: no limit. Undefined: not known. */
   readonly queryWaitTimeout: Milliseconds | undefined;
@@ -92,7 +92,7 @@ export interface NodeInspection {
   /** The name of the node in the cluster manager. */
   readonly node: string;
   /**
-   * The members on other hosts for which `pgcm supervise` on this node handles requests. Undefined: it handles only
+   * `pgcm supervise` on this node handles requests for these members on other hosts. Undefined: it handles only
    * requests for its own host.
    */
   readonly members?: readonly string[] | undefined;

@@ -16,15 +16,12 @@ export type LocalRole =
       readonly position: bigint;
       /** Whether this PostgreSQL is a standby that receives WAL. */
       readonly receives: boolean;
-      /**
-       * How far the clock of this standby is ahead of the clock of the member from which this standby streams. Negative
-       * if the clock of this standby is behind.
-       */
+      /** How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. */
       readonly clockAhead: Milliseconds;
     }
   /** PostgreSQL accepts no connections yet, because it replays WAL. */
   | { readonly kind: 'starting' }
-  /** PostgreSQL does not answer, or answers with an error other than that it is starting. */
+  /** PostgreSQL does not answer, or returns any error except "starting up". */
   | { readonly kind: 'silent'; readonly error: unknown };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */

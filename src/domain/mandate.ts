@@ -1,9 +1,9 @@
 import type { Revision } from './route.js';
 
 /**
- * The switchover that requests something, and the revision of its failover lock. The receiver of the request first
- * checks whether the switchover still holds this lock. Without this check, a switchover that was frozen and has lost
- * its lock could disturb the next switchover.
+ * A mandate is part of a request. It names the switchover that sent the request, and the revision of its failover lock.
+ * The receiver of the request first checks whether the switchover still holds this lock. Without this check, a
+ * switchover that was frozen and has lost its lock could disturb the next switchover.
  */
 export interface Mandate {
   /** The id of the switchover, a UUID. pgcm may also use this id in names that it creates in the cluster manager. */
@@ -15,7 +15,7 @@ export interface Mandate {
 }
 
 /**
- * Who requests something. `unnamed-run`: a failover of pgsql-cluster-manager, which holds the lock but sends no
+ * The sender of a request. `unnamed-run`: a failover of pgsql-cluster-manager, which holds the lock but sends no
  * mandate. Undefined: anybody else.
  */
 export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;

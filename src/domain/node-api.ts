@@ -64,7 +64,7 @@ export type RejoinOutcome =
 export interface NodeService {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
-  /** The newest record of who may be promoted that this node has ever seen. */
+  /** A record in etcd lists who may be promoted. Returns the newest version that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
@@ -77,9 +77,12 @@ export interface NodeService {
     mandate: Mandate | undefined,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Moves the primary. Without a member: to a standby that can be promoted without losing a commit. */
+  /**
+   * Moves the primary to `member`. If no member is given, chooses a standby that can be promoted without losing a
+   * commit.
+   */
   migrate(member: string | undefined, mandate: Mandate | undefined, signal: AbortSignal): Promise<Located>;
-  /** Cancels the move of this switchover. Without a mandate: all moves that pgcm has requested. */
+  /** Cancels the move of this switchover. If `mandate` is undefined, cancels all moves that pgcm has requested. */
   unmigrate(mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /** @param wait if PostgreSQL is in recovery, wait this long for its promotion */
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;
@@ -103,7 +106,7 @@ export interface NodeApi {
   /** When the certificate of this API expires. Undefined without TLS, or before the first answer. */
   readonly certificateExpires?: () => Date | undefined;
   /**
-   * Several hosts run a `pgcm supervise` that can handle requests for this member. If one of these hosts does not
+   * True if `pgcm supervise` on several hosts can handle requests for this member. If one of these hosts does not
    * answer, pgcm asks the next one.
    */
   readonly isShared?: true;

@@ -47,9 +47,6 @@ export interface AppliedOutput {
   readonly outcome: 'written' | 'unchanged';
   /** The program was reloaded. */
   readonly reloaded: boolean;
-  /**
-   * Why the template is invalid now. In that case, pgcm has used the last valid version. Undefined: the template is
-   * valid.
-   */
+  /** Set if the template is invalid now, and says why. In that case, pgcm has used the last valid template. */
   readonly staleTemplate: string | undefined;
 }

@@ -1,7 +1,7 @@
 import type { PublishedMember, PublishedTopology } from './switchover.js';
 import type { Milliseconds } from './time.js';
 
-/** The last decision whether read-only clients may be sent to a standby. */
+/** Whether read-only clients may be sent to a standby, as last decided by `nextHealth`. */
 export interface StandbyHealth {
   readonly address: string;
   readonly healthy: boolean;
@@ -20,7 +20,7 @@ export type ReplicaHealth = ReadonlyMap<string, StandbyHealth>;
 const SILENCE_ALLOWED: Milliseconds = 30_000;
 
 /**
- * Decides to which standbys read-only clients may be sent. These standbys are called healthy. A healthy standby stays
+ * Decides which standbys may serve read-only clients. These standbys are called healthy. A healthy standby stays
  * healthy until its lag is larger than `maxLag`. A standby that was not healthy becomes healthy only when its lag is at
  * most half of `maxLag`. This avoids frequent changes, because other programs have to reload their configuration after
  * every change. A standby that is down is never healthy. While the primary is lost, the lag is often unknown. During

@@ -49,8 +49,8 @@ export interface Walsender {
  * commits that the standby does not have.
  */
 export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
-  // On a new connection, this primary first sends WAL again that the standby already has. During this time, even a
-  // healthy standby reports a higher position than `sent`. But its state is not `streaming` yet.
+  // On a new connection, this primary first resends WAL that the standby already has. During this time, even a healthy
+  // standby reports a higher position than `sent`. But its state is not `streaming` yet.
   return state === 'streaming' && flushed !== undefined && flushed > (sent ?? 0n);
 }
 
@@ -118,7 +118,7 @@ export interface TestRow {
 }
 
 export interface ReplicationControl {
-  /** Opens the connection that the next `connect` uses, unless it is open. Does not wait for the login. */
+  /** Opens a connection in advance for the next `connect`, if none is open yet. Does not wait for the login. */
   keepReady(): void;
   connect(signal: AbortSignal): Promise<ReplicationSession>;
   /**

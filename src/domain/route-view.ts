@@ -17,13 +17,13 @@ export interface ViewedMember {
 
 /** All values that templates can use. */
 export interface RouteView {
-  /** The primary. This is always the address of the published route, even if the topology shows another primary. */
+  /** The primary. This is always the address that is published in etcd, even if the topology shows another primary. */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
   readonly standbys: readonly ViewedMember[];
   /** The members to which read-only clients may be sent. Never empty if replica-fallback is primary. */
   readonly replicas: readonly ViewedMember[];
-  /** All members with a known address, except the refused members. */
+  /** All members with a known address, except those in `refused`. */
   readonly members: readonly ViewedMember[];
   /** Undefined if there is no topology. */
   readonly cluster:
@@ -33,10 +33,7 @@ export interface RouteView {
         readonly state: 'up' | 'lost';
       }
     | undefined;
-  /**
-   * The members that are left out because their name or address is not safe or not allowed, each with the reason. For
-   * the log.
-   */
+  /** One log message for each member that was left out because its name or address is unsafe or not allowed. */
   readonly refused: readonly string[];
 }
 

@@ -18,8 +18,8 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. `start` refuses this data.
- *   `isIntact`: `rewind` was refused, and has not changed the data. So the data may contain changes that no other
- *   member has.
+ *   `isIntact` means that a `rewind` was refused before it changed anything. So the data may contain changes that no
+ *   other member has.
  * - `stopped`: there is data, and no process uses it. `isNew`: `create` has created this data, and it was never used.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if `start` has started this
@@ -44,7 +44,7 @@ export type Comparison =
   /** The primary has all changes that this member has. So this member can stream from the primary. */
   | { readonly kind: 'fits' }
   /**
-   * This member has WAL that the primary never had. `rewind` may repair the data. If `rewind` fails, `copy` replaces the
+   * This member has WAL that the primary never had. `rewind` may repair the data. If that fails, `copy` replaces the
    * data. `needsCopy`: the primary has removed WAL that this member still needs, so `rewind` cannot help.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
@@ -101,16 +101,16 @@ export interface Server {
    * Starts PostgreSQL as a standby, even if it was a primary before. Waits until PostgreSQL accepts connections, but
    * only for some seconds, because PostgreSQL may have to replay much WAL first. PostgreSQL keeps running when pgcm
    * ends.
-   * @param from undefined: the standby streams from nobody
+   * @param from undefined: the standby has no upstream server
    */
   start(from: Upstream | undefined, signal: AbortSignal): Promise<void>;
 
-  /** Lets this running standby stream from another member, without a restart. */
+  /** Makes this running standby stream from another member, without a restart. */
   follow(from: Upstream, signal: AbortSignal): Promise<void>;
 
   /**
-   * Opens the connection that `promote` needs, unless it is open. Does not wait for the login. With this connection, a
-   * promotion takes less time.
+   * Opens a connection in advance for `promote`, if none is open yet. Does not wait for the login. With this
+   * connection, a promotion takes less time.
    */
   keepReady(): void;
 

@@ -9,8 +9,8 @@ import type {
 } from './switchover.js';
 
 /**
- * The content of the key with the address of the primary. If the address is invalid, the reading has the kind `bad`,
- * and no error is thrown.
+ * The result of reading the route: the etcd key that holds the address of the primary. An invalid address is not an
+ * error, but a result of the kind `bad`.
  */
 export type RouteReading = (
   | { readonly kind: 'route'; readonly route: Route }
@@ -18,8 +18,9 @@ export type RouteReading = (
   | { readonly kind: 'bad'; readonly why: string; readonly revision: Revision }
 ) & {
   /**
-   * Since the last reading, etcd was restored from a backup. So this route may be the address of an earlier primary,
-   * until supervise publishes the route again. Do not compare the revision of this reading with earlier revisions.
+   * Set if etcd was restored from a backup after the previous read. So this route may be the address of an earlier
+   * primary, until supervise publishes the route again. Do not compare the revision of this reading with earlier
+   * revisions.
    */
   readonly restored?: true;
 };
@@ -89,7 +90,7 @@ export interface HeldLock {
   readonly revision: Revision;
   /**
    * This signal is aborted with a `lock-lost` error before somebody else can get the lock. Read this property again
-   * before each action that needs the lock, because reading it checks the clock.
+   * before each action that needs the lock: each read checks whether the lease has run out.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
@@ -139,8 +140,8 @@ export interface PauseRequests {
   write(request: PauseRequest, held: HeldLock, signal: AbortSignal): Promise<Revision>;
 
   /**
-   * Deletes the request, even if a dead switchover wrote it. The caller must hold the lock. @returns whether there was
-   * a request
+   * Deletes the request, even if a crashed switchover wrote it. The caller must hold the lock.
+   * @returns whether there was a request
    */
   clear(held: HeldLock, signal: AbortSignal): Promise<boolean>;
 }
@@ -153,7 +154,7 @@ export interface ProxyRegistry {
   follow(onListing: (listing: ProxyListing) => void, signal: AbortSignal): Promise<void>;
   /** All proxies that have ever registered, except the proxies that were removed with `forget`. */
   seen(signal: AbortSignal): Promise<readonly SeenProxy[]>;
-  /** Removes a proxy that no longer exists from the list of `seen`. @returns whether the proxy was known */
+  /** Removes a retired proxy from the list that `seen()` returns. @returns whether the proxy was known */
   forget(id: string, signal: AbortSignal): Promise<boolean>;
 }
 
@@ -225,7 +226,7 @@ export interface HistoryNews {
 
 /** For processes that look for new reports from time to time. */
 export interface HistoryFeed {
-  /** @param after only reports after this revision. Undefined: only the newest report. */
+  /** Returns the reports that were added after the given revision. If none is given, returns only the newest report. */
   since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews>;
 }
 

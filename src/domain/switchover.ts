@@ -21,8 +21,8 @@ export interface PauseRequest {
   /** Only with phase `release`. */
   readonly release: Revision | undefined;
   /**
-   * Clients continue as soon as PgBouncer uses a route of this revision or later. They do not wait for phase `release`.
-   * Undefined: a published primary may not accept writes yet, so they wait for phase `release`.
+   * If set, clients continue as soon as PgBouncer uses a route of this revision or later. If undefined, clients wait
+   * for phase `release`, because the new primary might be published before it accepts writes.
    */
   readonly next: Revision | undefined;
   /** The longest pause. Each proxy counts from the moment when it first sees this id. */

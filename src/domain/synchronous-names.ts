@@ -15,8 +15,8 @@ const NEVER_REACHED = 1_000;
 export const MOST_STANDBYS = 8;
 
 /**
- * A barrier begins with this many unused names. So a standby has a larger place in a barrier than in a normal list.
- * PostgreSQL reports the place of each standby, and the place shows whether the standby follows a barrier.
+ * A barrier begins with this many unused names. So a standby's place in a barrier (its sync_priority) is always a
+ * larger number than in a normal list. This number shows whether the walsender already uses the barrier.
  */
 const PLACES_BEFORE = MOST_STANDBYS;
 
@@ -34,14 +34,12 @@ export function barrierAround(standbys: Iterable<string>): string {
   return `FIRST ${NEVER_REACHED} (${all.join(', ')})`;
 }
 
-/**
- * Whether a standby with this place follows a barrier. The replies of such a standby do not end the wait of any commit.
- */
+/** Whether a walsender with this sync_priority uses a barrier. If so, its standby cannot confirm any commit. */
 export function followsBarrier(place: number): boolean {
   return place > PLACES_BEFORE;
 }
 
-/** Whether a standby with this place follows a normal list. Commits wait for the replies of such a standby. */
+/** Whether a walsender with this sync_priority uses a normal list. If so, commits wait for its standby. */
 export function followsList(place: number): boolean {
   return place > 0 && !followsBarrier(place);
 }

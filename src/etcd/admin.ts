@@ -24,7 +24,7 @@ interface MemberAnswer {
   readonly isLearner: boolean;
 }
 
-/** The names in the .proto file of the package etcd3. An unknown name would mean `Read`. */
+/** The names in the .proto file of the package etcd3. A misspelled name would be sent as `Read`. */
 const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as const satisfies Record<
   Right,
   string
@@ -57,15 +57,18 @@ export class EtcdAdmin {
   }
 
   /**
-   * Lets a learner vote. etcd refuses this until the learner has all data. The leader has to execute this call: another
-   * member would pass the call on without the name of the user, so the leader would refuse it.
+   * Promotes a learner to a voting member. etcd refuses this until the learner has all data. The leader has to execute
+   * this call: another member would pass the call on without the name of the user, so the leader would refuse it.
    */
   async promote({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
     const call = { ...cluster('memberPromote', { ID: id }), what: `let the member ${name} vote` };
     await this.#etcd.call({ ...call, byLeader: true }, signal);
   }
 
-  /** If a member is asked to remove itself, it can stop before it answers. Then another member says that it is gone. */
+  /**
+   * A member that removes itself may stop before it answers. The call is then repeated on another member, which answers
+   * "member not found". That counts as success.
+   */
   async remove({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
     const call = { ...cluster('memberRemove', { ID: id }), what: `remove the member ${name}` };
     await this.#unless('member not found', call, signal);
@@ -112,7 +115,7 @@ export class EtcdAdmin {
     await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);
   }
 
-  /** @param done a message of etcd which means that nothing has to be done */
+  /** Makes the call. Ignores an error that contains the text `done`, which means that nothing is left to do. */
   async #unless(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
     try {
       await this.#etcd.call(call, signal);

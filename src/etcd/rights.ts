@@ -1,6 +1,9 @@
 import type { keys } from './stores/keys.js';
 
-/** `route` and `lock` depend on etcd-postgres-master-key. */
+/**
+ * A key or key prefix in etcd. The option etcd-postgres-master-key sets the keys for `route` (the address of the
+ * primary) and `lock` (the failover lock).
+ */
 export type Place = 'route' | 'lock' | keyof typeof keys;
 export type Right = 'read' | 'write' | 'readwrite';
 export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;

@@ -5,8 +5,8 @@ import { withEither } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 
 /**
- * In this header, pgcm's clients send how long they wait for the answer. gRPC's own deadline depends on the wall clock,
- * which can jump. So the deadline of gRPC is used only for other clients.
+ * pgcm's clients send their timeout in this header. gRPC's own deadline depends on the wall clock, which can jump. So
+ * the deadline of gRPC is used only for other clients.
  */
 const HEADER = 'pgcm-timeout-ms';
 

@@ -37,7 +37,7 @@ const DEFAULT_RESUME_TIMEOUT = 5_000;
 const DEFAULT_REJOIN_TIMEOUT = 60_000;
 
 /**
- * The longest pause, in ms. It also limits a pause with `endless`. So a caller that dies, or that wants to do harm,
+ * The longest pause, in ms. This limit applies even if the request sets `endless`. So a crashed or malicious caller
  * cannot make clients wait forever.
  */
 const LONGEST_PAUSE = 3_600_000;
@@ -180,9 +180,7 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
   };
 }
 
-/**
- * Finds the method that the call needs. If the metadata of the call names a member, this is the method for that member.
- */
+/** Returns the service that implements `method`. If the call names a member, returns the service for that member. */
 function serviceWith<M extends Exclude<keyof NodeService, 'on'>>(
   node: Partial<NodeService>,
   method: M,

@@ -35,8 +35,8 @@ export function socketPath(bindAddress: string): string | undefined {
 const LOOKUP_TIMEOUT: Milliseconds = 10_000;
 
 /**
- * Listens on host:port. An empty host stands for all IPv4 and IPv6 addresses of this machine. The name of a host stands
- * for all addresses of this host.
+ * Listens on host:port. An empty host stands for all IPv4 and IPv6 addresses of this machine. A host name stands for
+ * all addresses that it resolves to.
  */
 async function listenTcp(
   bindAddress: string,

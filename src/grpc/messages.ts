@@ -12,7 +12,7 @@ const status = z.enum(['UNKNOWN', 'HEALTHY', 'UNHEALTHY']);
 export const int64Text = z.string().regex(/^-?\d{1,19}$/);
 const int64 = int64Text.transform(Number).pipe(z.number().int());
 
-/** A time in a request. A value of more than one day is certainly a mistake. */
+/** A duration in a request. A value of more than one day is certainly a mistake. */
 const spanMs = int64.pipe(z.number().min(0).max(86_400_000));
 const spanS = z.number().int().min(0).max(86_400);
 
@@ -25,7 +25,7 @@ export const name = z.string().max(256);
  */
 const switchover = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/);
 
-/** The mandate of a request. proto-loader represents a missing mandate as null. */
+/** The mandate names the switchover that sent the request. proto-loader represents a missing mandate as null. */
 const mandate = z
   .object({
     switchover,
@@ -123,7 +123,7 @@ export function parseMessage<T extends z.ZodType>(schema: T, message: unknown, w
 
 /**
  * Converts milliseconds since 1970 to a google.protobuf.Timestamp. Do not use a Date instead: proto-loader would send
- * the beginning of 1970 for every Date.
+ * every Date as 1970-01-01.
  */
 export function timestamp(ms: number): { seconds: number; nanos: number } {
   const seconds = Math.floor(ms / 1_000);

@@ -5,8 +5,8 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 
 /**
- * Remembers the newest view of the cluster (what the cluster manager shows). `addressOf` and `known` return no address
- * that is outside of route-allow.
+ * Remembers the newest view of the cluster (what the cluster manager shows). `addressOf` and `known` return only
+ * addresses that the option route-allow permits.
  */
 export class ClusterWatch {
   readonly #manager: Pick<ClusterManager, 'follow'>;

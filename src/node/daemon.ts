@@ -38,7 +38,7 @@ export interface SuperviseSurroundings {
     ReplicationManagerOptions,
     'store' | 'seen' | 'replication' | 'wanted' | 'strict'
   >;
-  /** The newest record of who may be promoted that this node has ever seen. */
+  /** A record in etcd lists who may be promoted. Returns the newest version that this node has ever seen. */
   readonly recordSeen: NodeService['recordSeen'];
   readonly evidence: RejoinParts['evidence'];
   readonly log: Log;
@@ -109,7 +109,7 @@ export function superviseDaemon(outside: SuperviseSurroundings): SuperviseDaemon
   return { ...publishing, node, keeper, janitor, services };
 }
 
-/** The parts that find out who is the primary, and publish it. */
+/** The parts that find out which member is the primary, and publish its address. */
 function publishingParts(
   outside: SuperviseSurroundings,
   localName: (signal: AbortSignal) => Promise<string>,

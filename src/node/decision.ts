@@ -3,8 +3,8 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 
 /**
- * The member whose address should be published, or why the published route should stay. `early`: perhaps the cluster
- * manager does not show this primary yet.
+ * The route is the address of the primary that is published in etcd. This type names the member that the route should
+ * point to, or says why the route stays unchanged. `early`: the cluster manager might not show this primary yet.
  */
 export type Wanted =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
@@ -39,20 +39,20 @@ export interface WatchedRole {
 }
 
 /**
- * The entitlement record, which lists who may be promoted. Only a cluster with pgcm's own resource agent has this
- * record.
+ * The entitlement record, which lists who may be promoted. It is kept in etcd, and exists only if pgcm runs PostgreSQL:
+ * natively, or with pgcm's own resource agent.
  */
 export interface WatchedRecord {
-  /** Whether the record exists. Without a record, pgcm's own resource agent promotes no member. */
+  /** Whether the record exists. Without a record, pgcm itself never promotes a member. */
   readonly exists: boolean;
   /**
-   * Whether the record reserves the timeline on which PostgreSQL on this node writes. Normally, the record names this
-   * node as the primary a moment later.
+   * Whether the record reserves the current timeline of the local PostgreSQL for this node. Normally, the record names
+   * this node as the primary a moment later.
    */
   readonly claimedByUs: boolean;
   /**
-   * Whether the record names this node as the primary, on the timeline on which PostgreSQL on this node writes. False
-   * while a member is being promoted.
+   * Whether the record names this node as the primary, with the current timeline of the local PostgreSQL. False while a
+   * member is being promoted.
    */
   readonly confirmsUs: boolean;
 }
@@ -98,8 +98,8 @@ export class OwnPromotion {
   wanted(topology: Topology, began: Milliseconds, local: string): Wanted {
     const since = this.#role.promotedSince;
     const { primary } = topology;
-    // A view that was requested before the promotion does not prove the promotion. Such a view may name this node
-    // only because this node was also the primary at an earlier time.
+    // A view that was requested before the promotion does not prove the promotion. Such a view may date from an earlier
+    // time when this node was also the primary.
     const isLater = since !== undefined && began >= since;
     const isShown = primary.kind === 'one' && primary.name === local;
     if (this.isConfirmed && !(isShown && isLater)) return { kind: 'primary', name: local, early: true };

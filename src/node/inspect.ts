@@ -24,7 +24,7 @@ export interface NodeParts {
 
 export type NodePostgres = Omit<Postgres, 'replication' | 'dataDirectory'>;
 
-/** The parts that the functions in this file ask. On a host without PostgreSQL, `postgres` is missing. */
+/** The parts that a health check or an inspection queries. On a host without PostgreSQL, `postgres` is missing. */
 type AskedParts = Omit<NodeParts, 'postgres'> & Partial<Pick<NodeParts, 'postgres'>>;
 
 /**
@@ -35,8 +35,8 @@ const HEALTH_TIMEOUT: Milliseconds = 10_000;
 const INSPECTION_TIMEOUT: Milliseconds = 30_000;
 
 /**
- * pgcm may use a view of the cluster that is not older than this. Getting a new view can take long: it may be necessary
- * to start a program, which can be slow on a busy host.
+ * pgcm may reuse the cluster manager's last view of the cluster for this long. Getting a new view can take long: it may
+ * be necessary to start a program, which can be slow on a busy host.
  */
 export const RECENT: Milliseconds = 1_500;
 

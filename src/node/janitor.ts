@@ -10,8 +10,8 @@ import { LogOnce } from '../util/log-once.js';
 import type { Service } from '../util/service-group.js';
 
 /**
- * The id for requests of clients that do not name their switchover. The failover command of pgsql-cluster-manager is
- * such a client.
+ * The id that pgcm uses if a client sends a request without a switchover id. The failover command of
+ * pgsql-cluster-manager is such a client.
  */
 export const UNNAMED = 'unnamed';
 
@@ -70,9 +70,9 @@ export class Janitor implements Service {
 
   async #sweep(signal: AbortSignal): Promise<void> {
     const { manager, lock, etcdTimeout } = this.#options;
-    // Read the requests first, and then the lock. A switchover holds the lock when it makes its request. So if a
-    // switchover does not hold the lock now, it is dead. In the opposite order, a switchover that begins between the
-    // two reads would seem dead.
+    // Read the requests first, and then the lock. A switchover holds the lock when it makes its request. So if the
+    // sender of a request no longer holds the lock, the sender is dead. In the opposite order, a switchover that begins
+    // between the two reads would seem dead.
     const at = monotonic();
     const moves = await manager.leftovers(signal);
     this.#seen = { moves: moves.length, at };
@@ -84,8 +84,8 @@ export class Janitor implements Service {
       lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
-    // All unnamed requests have the same id, so a new one looks like an old one. To be safe, an unnamed request is
-    // withdrawn only if two checks in a row have found an unnamed request whose switchover was dead.
+    // All unnamed requests have the same id, so a new one looks like an old one. To be safe, withdraw an unnamed
+    // request only if its switchover seemed dead in two checks in a row.
     const expired = orphans.filter((id) => id !== UNNAMED || this.#orphansBefore.has(id));
     this.#orphansBefore = new Set(orphans);
     for (const id of expired) await this.#remove(id, signal);

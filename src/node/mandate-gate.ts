@@ -3,10 +3,10 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { runWithDeadline } from '../util/deadline.js';
 
-/** The failover lock is read again if the last read began longer ago than this. */
+/** A read of the failover lock is valid for this long, counted from the start of the read. */
 const GOOD_FOR: Milliseconds = 1_000;
 
-/** The request was allowed a moment ago. */
+/** The result of a successful check: a moment ago, the failover lock allowed the request. */
 export interface Granted {
   /**
    * Call this right before the action. If the last read of the failover lock is old, this function reads the lock
@@ -27,13 +27,14 @@ export class MandateGate {
     this.#timeout = timeout;
   }
 
-  /** For an action that follows immediately. @throws PgcmError like `Granted.stillGood` */
+  /** Checks the lock for an action that follows immediately. @throws PgcmError like `Granted.stillGood` */
   async pass(whom: OnBehalfOf, signal: AbortSignal): Promise<void> {
     await (await this.open(whom, signal)).stillGood();
   }
 
   /**
-   * For an action that needs preparation. The caller may prepare the action while `open` reads the lock.
+   * Checks the lock for an action that needs preparation. The caller may prepare the action while `open` reads the
+   * lock.
    * @throws PgcmError like `Granted.stillGood`
    */
   async open(whom: OnBehalfOf, signal: AbortSignal): Promise<Granted> {

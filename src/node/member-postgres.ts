@@ -6,7 +6,7 @@ import type { Probe, Terminated } from '../domain/node-api.js';
 import type { Postgres, PostgresState } from '../domain/postgres.js';
 import type { Milliseconds } from '../domain/time.js';
 
-/** The operations that need a role in PostgreSQL. */
+/** The operations that need a login to PostgreSQL. */
 export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate'>;
 
 export interface MemberPostgresOptions {
@@ -14,7 +14,7 @@ export interface MemberPostgresOptions {
   readonly members: Pick<RemoteMembers, 'probe' | 'inspect'>;
   /** @throws PgcmError if the address is not known or not allowed */
   readonly address: () => Address;
-  /** Undefined: pgcm has no role in PostgreSQL. */
+  /** Undefined: pgcm has no login for PostgreSQL. */
   readonly sql: ((address: Address, port: number) => Sql) | undefined;
 }
 

@@ -16,8 +16,8 @@ export interface NodeKnowledge {
     readonly published: RouteReading | undefined;
     readonly localName: string | undefined;
     /**
-     * The entitlement record, which lists who may be promoted, confirms a promotion on this node. Perhaps the cluster
-     * manager does not show this promotion yet.
+     * True if the entitlement record (the list in etcd of who may be promoted) confirms that this node was promoted.
+     * The cluster manager might not show this promotion yet.
      */
     readonly isConfirmed: boolean;
   };
@@ -26,12 +26,12 @@ export interface NodeKnowledge {
 
 /**
  * The health checks of this node for a load balancer. They use only what PostgreSQL and the cluster manager answered in
- * the last two seconds. If the state is not known, the answer is no. For a client, another node is better than an old
- * primary.
+ * the last two seconds. If the state is not known, the answer is no. It is better to turn a client away than to send it
+ * to an old primary.
  *
- * The published route is an exception: it is used even if etcd has not answered for a long time. So an outage of etcd
- * does not stop the clients. This is safe: no other node can be primary while the cluster manager has quorum here and
- * shows this node as the primary.
+ * The two-second limit does not apply to the route (the address of the primary in etcd). The last known route is used
+ * even if etcd has not answered for a long time. So an outage of etcd does not stop the clients. This is safe: no other
+ * node can be primary while the cluster manager has quorum here and shows this node as the primary.
  */
 export class NodeAnswers {
   readonly #known: NodeKnowledge;
@@ -123,8 +123,8 @@ export class NodeAnswers {
   }
 
   /**
-   * Why this node is not the primary, according to the cluster manager. Undefined if the cluster manager shows this
-   * node as the primary, or shows no primary yet, or if the entitlement record confirms the promotion.
+   * Why this node is not the primary, according to the cluster manager. Returns undefined if the cluster manager shows
+   * no other primary. Also returns undefined if the entitlement record confirms this node's promotion.
    */
   #notChosen(): string | undefined {
     if (this.#known.publisher.isConfirmed) return undefined;

@@ -89,8 +89,8 @@ export class SuperviseNode implements NodeService {
   }
 
   /**
-   * Only the holder of the failover lock may pause clients or move the primary. Everybody who may use this API can undo
-   * these two actions while no switchover of pgcm holds the lock.
+   * Only the holder of the failover lock may pause clients or move the primary. If no pgcm switchover holds the lock,
+   * any operator may resume the clients or cancel the move.
    */
   async pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void> {
     await this.#parts.gate.pass(mandate ?? 'unnamed-run', signal);

@@ -42,14 +42,14 @@ const GIVE_UP_AFTER: Milliseconds = 120_000;
 /** A switchover that moves the primary away from this node. */
 interface Served {
   readonly switchover: string;
-  /** Since when this switchover no longer holds the lock. Undefined while it holds the lock. */
+  /** When supervise first saw that the failover lock was free. Undefined until then. */
   lockLostAt: Milliseconds | undefined;
 }
 
 /**
- * Starts the old primary as a standby if the switchover died before it could start the old primary. Otherwise
- * PostgreSQL on this node would stay down, and the next switchover would be refused. PostgreSQL is started only if its
- * data did not diverge.
+ * Starts the old primary as a standby if the switchover command died before that step. Otherwise PostgreSQL on this
+ * node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data did not
+ * diverge.
  *
  * The switchover first asks supervise for a checkpoint. Later, it asks supervise to move the primary. These two
  * requests tell supervise that there is a switchover.

@@ -21,7 +21,7 @@ export interface PostgresMonitorOptions {
   readonly onChange: () => void;
   /** Called after each check, even if PostgreSQL did not answer. */
   readonly onTurn?: () => void;
-  /** PostgreSQL was the primary and can no longer be reached. */
+  /** Called when PostgreSQL was the primary and can no longer be reached. */
   readonly onLost?: () => void;
 }
 
@@ -47,14 +47,14 @@ const EXPECTING: { readonly interval: Milliseconds; readonly span: Milliseconds 
 /** The health checks need an answer that is at most two seconds old. */
 const REPLICATION_INTERVAL: Milliseconds = 500;
 
-/** While clients wait for a promotion, PostgreSQL has more important work than to answer these questions. */
+/** After a role change, `#readFacts` waits this long, so that its queries do not slow down a promotion. */
 const FACTS_DELAY: Milliseconds = 1_000;
 
 const FACTS_RETRY: Backoff = { min: 1_000, max: 10_000 };
 
 /**
  * Watches PostgreSQL on this node. The monitor notices a promotion before the cluster manager shows the new primary.
- * The resource agent still has work to do after the promotion, and the cluster manager waits for the agent.
+ * The cluster manager is slower, because it waits until the resource agent has finished.
  */
 export class PostgresMonitor implements Service {
   readonly name = 'postgres-monitor';
@@ -138,7 +138,10 @@ export class PostgresMonitor implements Service {
     if (this.#inRecovery === false) this.#standbyTimeline = undefined;
   }
 
-  /** PostgreSQL is about to be promoted. Until the promotion, the monitor checks often, but for one minute at most. */
+  /**
+   * Called when PostgreSQL is about to be promoted. Until the promotion, the monitor checks often, but for one minute
+   * at most.
+   */
   expectPromotion(): void {
     this.#expectingUntil = monotonic() + EXPECTING.span;
   }
@@ -176,7 +179,7 @@ export class PostgresMonitor implements Service {
       this.#options.onTurn?.();
       // Frequent checks must not slow down the promotion that pgcm waits for.
       const often = Math.min(INTERVAL, Math.max(EXPECTING.interval, 2 * took));
-      // After a failed check, the connection is closed. Closing it requests another check. Ignore this request.
+      // A failed check closes the connection, which would trigger another check at once. Skip that extra check.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       await this.#checkNow.wait(monotonic() < this.#expectingUntil ? often : INTERVAL, signal);
     }
@@ -213,7 +216,8 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Does not log that PostgreSQL is silent. The cluster manager handles this problem, and the health checks report it.
+   * Called when PostgreSQL does not answer. Logs nothing, because the cluster manager handles this problem, and the
+   * health checks report it.
    */
   #onSilence(error: unknown): void {
     this.#promotedSince = undefined;
@@ -241,9 +245,9 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Reads the data directory and the system identifier, and reads them again after each change of the role. After such
-   * a change, PostgreSQL may have other data. The other checks do not wait for these two values, because reading them
-   * takes longer.
+   * Reads the data directory and the system identifier, and reads them again after each change of the role. By then,
+   * the data may have been replaced. The other checks do not wait for these two values, because reading them takes
+   * longer.
    */
   async #readFacts(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;

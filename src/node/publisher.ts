@@ -69,7 +69,7 @@ export class Publisher implements Service {
   readonly #options: PublisherOptions;
   readonly #promotion: OwnPromotion;
   readonly #problems = new LogOnce();
-  /** The readings of the route's key, oldest first. Readings that the newest view no longer needs are dropped. */
+  /** The values read from the route's key, oldest first. Values that the newest view no longer needs are dropped. */
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
   #publishedAt: Milliseconds | undefined;
   #newest: Look | undefined;
@@ -77,8 +77,8 @@ export class Publisher implements Service {
   #seen: Look | undefined;
   readonly #decideAgain = new WakeUp();
   /**
-   * Counts the new readings of the route and the changes of the role. After each of them, a failed write is repeated
-   * immediately.
+   * Increases when etcd reports a route, and when PostgreSQL changes its role. After each increase, a failed write is
+   * repeated immediately.
    */
   readonly #news = new Latest(0);
   /** The role of PostgreSQL changed. Perhaps the route does not show this change yet. */
@@ -112,15 +112,15 @@ export class Publisher implements Service {
   }
 
   /**
-   * The entitlement record, which lists who may be promoted, confirms a promotion on this node. Perhaps the cluster
-   * manager does not show this promotion yet.
+   * True if the entitlement record (the list in etcd of who may be promoted) confirms that this node was promoted. The
+   * cluster manager might not show this promotion yet.
    */
   get isConfirmed(): boolean {
     return this.#promotion.isConfirmed;
   }
 
   /**
-   * PostgreSQL on this node is about to be promoted.
+   * Called when PostgreSQL on this node is about to be promoted.
    * @returns whether the caller has to poll PostgreSQL to notice the promotion
    */
   expectPromotion(): boolean {
@@ -129,7 +129,7 @@ export class Publisher implements Service {
     return !hasRecord;
   }
 
-  /** PostgreSQL on this node is about to be demoted. */
+  /** Called when PostgreSQL on this node is about to be demoted. */
   expectDemotion(): void {
     if (this.#promotion.hasRecord) this.#options.manager.hint('move-expected');
   }
@@ -142,8 +142,7 @@ export class Publisher implements Service {
     this.#isUrgent = true;
     this.#news.set(this.#news.value + 1);
     this.#decideAgain.now();
-    // If there is already a view, the next turn first tries to publish from this view. Getting a new view would take
-    // longer.
+    // If there is already a view, the publishing loop tries that view first. Getting a new view would take longer.
     if (this.#newest === undefined) this.#options.manager.hint('clients-wait');
   }
 
@@ -190,7 +189,7 @@ export class Publisher implements Service {
   }
 
   /**
-   * Chooses the attempt that the decision is based on. A confirmed promotion is published even if the newest attempt
+   * Chooses which view of the cluster to use. A confirmed promotion is published even if the last attempt to get a view
    * failed. In that case, an older view shows who the members are.
    */
   #usable(newest: Look): Look {
@@ -198,8 +197,8 @@ export class Publisher implements Service {
   }
 
   /**
-   * Publishes the primary that one view shows. @returns whether the published route is right, as far as this process
-   * knows
+   * Publishes the primary that one view shows.
+   * @returns whether the published route is right, as far as this process knows
    */
   async #turn(look: Look, signal: AbortSignal): Promise<boolean> {
     const { writer, manager, retryInterval } = this.#options;
@@ -225,7 +224,7 @@ export class Publisher implements Service {
       if (this.#problems.settle('publishing')) {
         this.#options.log.info(events.publishRecovered, { node: wanted.name });
       }
-      // If a new reading or a change of the role arrived during this turn, the next turn has to handle it.
+      // If the route or PostgreSQL's role has changed meanwhile, the next pass of the loop has to handle that.
       if (isRight && this.#news.value === news) manager.hint('published');
       return isRight;
     } catch (error) {
@@ -300,8 +299,8 @@ export class Publisher implements Service {
   }
 
   /**
-   * Remembers the reading, unless the watch has reported another reading since `before`. Such a report may be a later
-   * write by another process, and the watch does not repeat it.
+   * Remembers the reading, unless the watch has reported another reading since `before`. That other reading may come
+   * from a later write by another process, and the watch would not report it again.
    */
   #rememberUnlessChanged(reading: RouteReading, before: RouteReading | undefined): void {
     if (this.published === before) this.#remember(reading);
@@ -319,8 +318,8 @@ export class Publisher implements Service {
 
   /**
    * On the primary, `pgcm supervise` writes immediately. On the other nodes, it writes only if the route is still wrong
-   * after PRIMARY_HEAD_START. If the members are on other hosts, every `pgcm supervise` writes immediately, and etcd
-   * accepts only the first write.
+   * after PRIMARY_HEAD_START. If supervise runs apart from the database hosts, every `pgcm supervise` writes
+   * immediately, and etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;

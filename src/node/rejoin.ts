@@ -52,7 +52,7 @@ export class Rejoin {
     const { log, manager, interval = INTERVAL } = this.#parts;
     const began = monotonic();
     await pass();
-    // If pgcm runs PostgreSQL, it starts the old primary as a standby without a request.
+    // If pgcm runs PostgreSQL, it starts the old primary as a standby automatically.
     const isAutomatic = manager.builtIn !== undefined;
     let isRequested = isAutomatic;
     let lastProblem = 'pgcm has not checked PostgreSQL yet';
@@ -98,8 +98,8 @@ export class Rejoin {
   }
 
   /**
-   * @returns undefined if a start is safe, or why it is not safe. If pgcm could not find this out yet, returns the
-   * reason as a text. In that case, the next attempt may succeed.
+   * Checks whether it is safe to start the old primary. Returns undefined if it is safe, and an UnsafeRejoin if it is
+   * not. Returns an error text if the check itself failed and can be repeated.
    */
   async #examine(order: RejoinOrder, signal: AbortSignal): Promise<UnsafeRejoin | undefined | string> {
     const { dataDirectory, evidence } = this.#parts;
@@ -169,9 +169,10 @@ export class Rejoin {
 }
 
 /**
- * Commands for root on this node. If PostgreSQL was started after pgcm printed these commands, they do no harm:
- * pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. `mv` adds the present time to the
- * name of the old directory. Because of the option -T, `mv` never moves the old directory into an existing directory.
+ * Returns the commands that repair the data. Run them as root on this node. They do no harm if PostgreSQL has been
+ * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. `mv` adds
+ * the present time to the name of the old directory. Because of the option -T, `mv` never moves the old directory into
+ * an existing directory.
  */
 function restore(remedy: UnsafeRejoin['remedy'], directory: string, { address }: Located): readonly string[] {
   if (remedy === 'rewind') {

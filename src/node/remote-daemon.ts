@@ -159,7 +159,7 @@ class RemoteNodes implements Partial<NodeService> {
     });
   }
 
-  /** Waits until the old primary streams. The cluster manager starts the old primary as a standby without a request. */
+  /** Waits until the old primary streams. The cluster manager restarts it as a standby automatically. */
   async #untilStreaming(
     member: string,
     postgres: Pick<MemberPostgres, 'inspect'>,

@@ -22,7 +22,7 @@ export interface TopologyPublisherOptions {
   readonly cluster: Pick<ClusterWatch, 'known'>;
   readonly postgres: Pick<Postgres, 'senders' | 'inspect'>;
   readonly localName: (signal: AbortSignal) => Promise<string>;
-  /** The members are on other hosts, and this process handles requests for all of them. */
+  /** True if the members are on other hosts, and this process handles requests for all of them. */
   readonly isRemote?: boolean;
   /** PostgreSQL on this node. The timeline is only set while this PostgreSQL is the primary. */
   readonly local: { readonly systemIdentifier: string | undefined; readonly timeline: number | undefined };
@@ -41,17 +41,15 @@ const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 /** The time between two writes that change only the lag of standbys. */
 const LAG_INTERVAL: Milliseconds = 10_000;
 
-/**
- * If the members are on other hosts, a changed state of a member is published only after it has lasted for this long.
- */
+/** Only with `isRemote`: a member's new state is published after it has lasted this long. */
 const SETTLED_AFTER: Milliseconds = 1_500;
 
 /**
  * Publishes the view of the cluster after each change. Normally, `pgcm supervise` on the node of the primary does this.
  * On another node, `pgcm supervise` publishes the view only if the published primary has been wrong for some time. If
- * the members are on other hosts, every `pgcm supervise` publishes the view. A changed route is written in the same
- * transaction as the view. Other changes are written in a separate loop, so that a new route never waits for these
- * changes.
+ * the members are on other hosts, every `pgcm supervise` publishes the view. A changed route (the address of the
+ * primary) is written in the same transaction as the view. Other changes are written in a separate loop, so that a new
+ * route never waits for these changes.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -68,10 +66,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** The last primary that the cluster manager showed. */
   #lastPrimary: string | undefined;
   #writtenAt: Milliseconds = 0;
-  /**
-   * For members on other hosts: since when the published states have been wrong, and when this process last corrected
-   * them.
-   */
+  /** Only with `isRemote`: when the published member states became wrong, and when this process last corrected them. */
   #membersDifferSince: Milliseconds | undefined;
   #membersWrittenAt: Milliseconds = -Infinity;
 
@@ -98,7 +93,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     return outcome;
   }
 
-  /** PostgreSQL on this node was the primary and can no longer be reached. The cluster manager notices this later. */
+  /** Called when the primary on this node can no longer be reached. The cluster manager notices this later. */
   onLost(): void {
     this.#isLost = true;
     this.#wakeUp.now();
@@ -175,8 +170,8 @@ export class TopologyPublisher implements Service, RouteWriter {
 
   /**
    * Each `pgcm supervise` notices a changed state of a member at a slightly different time. If a `pgcm supervise` is
-   * cut off from a member, it may see another state than the others for a long time. So a changed state is published
-   * only after it has lasted for a moment, and not too often.
+   * cut off from a member, it may disagree with the others for a long time. So a changed state is published only after
+   * it has lasted for a moment, and not too often.
    */
   #isSettled(): boolean {
     const now = monotonic();
@@ -228,7 +223,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     const { local, cluster } = this.#options;
     const systemIdentifier =
       topology.data?.systemIdentifier ?? local.systemIdentifier ?? this.#published?.systemIdentifier;
-    // An early publication is based on a view from before the promotion. So the timeline in this view is outdated.
+    // `early` means that the cluster manager's view may be older than the promotion. So do not use its timeline.
     const isEarly = wanted.kind === 'primary' && wanted.early;
     const seen = isEarly ? undefined : topology.data?.timeline;
     const timeline = seen ?? (await this.#timeline(wanted, signal));

@@ -2,7 +2,7 @@ import type { Topology } from '../domain/cluster.js';
 import type { WalSender } from '../domain/inspection.js';
 import type { PublishedMember, PublishedTopology } from '../domain/switchover.js';
 
-/** The information from which `viewOf` makes the view of the cluster that is published. */
+/** The input of `viewOf`, which builds the topology that pgcm publishes in etcd. */
 export interface ViewParts {
   readonly systemIdentifier: string;
   readonly timeline: number;
@@ -43,7 +43,7 @@ function viewOfMember(
   return {
     name,
     address,
-    // If the primary was published early, the cluster manager may still show the old roles.
+    // pgcm may publish a new primary while the cluster manager still shows the old roles.
     role: isPrimary ? 'primary' : role === 'primary' && primary !== undefined ? 'unknown' : role,
     syncState: isPrimary ? 'unknown' : syncState,
     lag: isPrimary || lag === undefined ? undefined : rounded(lag),

@@ -128,7 +128,7 @@ function clientOn(socket: Socket, options: ConsoleOptions): Client {
   return client;
 }
 
-/** Adds to an error what the administrator can do. */
+/** Adds advice for the administrator to an error. */
 function consoleError(
   error: unknown,
   where: string,
@@ -164,12 +164,12 @@ function consoleError(
 
 /**
  * An idle connection stays open for this time. During a pause, the connection is used four times a second. So the
- * connection stays open, and the RESUME needs no login. Without a pause, the connection is closed after this time,
- * because PgBouncer 1.23 and later stops only after all clients have disconnected, and pgcm is one of these clients.
+ * connection stays open, and the RESUME needs no login. The connection must not stay open forever: since version 1.23,
+ * PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
 const KEPT_FOR: Milliseconds = 1_000;
 
-/** Sends commands to the admin console of a PgBouncer. Uses the last connection again if it is free. */
+/** Sends commands to the admin console of a PgBouncer. Reuses the last connection if it is free. */
 export class ConsoleClient {
   readonly #options: ConsoleOptions;
   #free: ConsoleConnection | undefined;

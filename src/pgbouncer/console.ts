@@ -16,8 +16,8 @@ const NO_DATABASE = 'no such database';
 const DRAIN_CHECK_INTERVAL = 20;
 
 /**
- * If PgBouncer has not answered a command after this time (in ms), the command counts as received. PgBouncer answers
- * within a few milliseconds, unless the command has to wait.
+ * PgBouncer normally answers within a few milliseconds. If a PAUSE has no answer after this time (in ms), pgcm assumes
+ * that the PAUSE has arrived and is waiting for open transactions.
  */
 const RECEIVED_AFTER = 100;
 
@@ -251,7 +251,7 @@ function quoted(database: string): string {
   return `"${database.replaceAll('"', '""')}"`;
 }
 
-/** Whether PgBouncer answered with this text. All of its errors have the same SQLSTATE. */
+/** Whether PgBouncer answered with this text. The SQLSTATE is of no use, because it is the same for all errors. */
 function said(error: unknown, text: string): boolean {
   return describeError(error).includes(text);
 }

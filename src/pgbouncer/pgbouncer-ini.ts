@@ -95,8 +95,9 @@ function checkHosts(text: string, file: string): void {
 }
 
 /**
- * Used until this process has written the file: the databases that may lead to the primary. The previous process may
- * have written the file when there was no standby. Then read-only databases lead to the primary, too.
+ * Returns all databases that might point to the primary. pgcm uses this list until this process has written the file.
+ * The previous process may have written the file when there was no standby. Then read-only databases lead to the
+ * primary, too.
  */
 function mayLead(template: Template): PauseScope {
   const { host, members } = sampleView();
@@ -108,7 +109,7 @@ function mayLead(template: Template): PauseScope {
 function scopeOf(all: readonly Leads[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
-  // If pgbouncer.ini contains no database that leads to the primary, the databases are in a file that pgbouncer.ini
-  // includes. pgcm does not read that file.
+  // If pgbouncer.ini contains no database that leads to the primary, the databases must be in an %include file. pgcm
+  // does not read that file, so it pauses all databases.
   return names.size === 0 ? 'all' : [...names];
 }

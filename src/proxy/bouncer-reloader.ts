@@ -15,7 +15,7 @@ const VERIFY_LIMIT: Milliseconds = 1_000;
 export interface WrittenRoute {
   readonly address: Address;
   readonly leads: Leads;
-  /** The number of changes that this process has made to the file, up to this route. */
+  /** The version of the config file. It increases each time this process changes the file. */
   readonly version: number;
 }
 

@@ -75,16 +75,16 @@ export interface ProxyDaemon {
 }
 
 /**
- * How long clients wait for a new primary, if pgcm does not know how much time the cluster manager needs to replace a
- * lost primary.
+ * How long clients wait for a new primary with hold-timeout = auto. Used only if pgcm does not know how long a failover
+ * takes in this cluster.
  */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
-/** How long a health check waits for each PgBouncer. The caller of the health check must not give up first. */
+/** How long a health check waits for each PgBouncer. This must be shorter than the timeout of the caller. */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 
 /**
- * Connects the parts of `pgcm proxy`:
+ * Connects the parts of `pgcm proxy`. A route is the address of the primary, as published in etcd.
  *
  *     RouteApplier         writes each new route from etcd to pgbouncer.ini, and reloads PgBouncer
  *     OutputUpdater        writes each new route to the config file of another program, and reloads that program

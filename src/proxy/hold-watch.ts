@@ -42,12 +42,12 @@ export interface HoldWatchOptions {
  */
 export type HoldOutcome = 'route' | 'recovered' | 'over';
 
-/** The pause manager has a reason for each pause. This is the reason of a hold. */
+/** The pause manager labels each pause with a reason. Holds use this label. */
 export const HOLD = 'hold';
 
 const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
 
-/** After a switchover, the clients log in to the new primary before the first probe does. */
+/** After a switchover, the first probe is delayed by this time, so that clients can log in first. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
@@ -75,13 +75,11 @@ export class HoldWatch implements Service {
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
   /** The route whose primary was lost. Undefined while the primary works, or if the hold could not begin. */
   #lost: Route | undefined;
-  /**
-   * The route that the last call of `#turn` used. It does not change while a switchover or the API pauses the clients.
-   */
+  /** The route that was probed last. It does not change while a switchover or the API pauses the clients. */
   #followed: Route | undefined;
   /**
-   * The number of probes in a row without an answer. After the connections to the primary were closed, the number is
-   * -Infinity, so that they are closed only once.
+   * The number of consecutive unanswered probes. After pgcm has closed the connections to the primary, it sets this to
+   * -Infinity, so that it does not close them again.
    */
   #silences = 0;
   /** True: the primary has closed the connection of the probe, and the loop has not reacted yet. */
@@ -280,7 +278,7 @@ export class HoldWatch implements Service {
     );
   }
 
-  /** Releases the clients. Tries until this succeeds, because clients that wait without a reason are an outage. */
+  /** Releases the clients. Tries until this succeeds, because clients cannot work until then. */
   async #release(signal: AbortSignal): Promise<void> {
     const { pauses, log } = this.#options;
     const work = async (): Promise<void> => {

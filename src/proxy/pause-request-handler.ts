@@ -47,7 +47,7 @@ interface Reading {
 interface SeenRequest {
   /** When the pause expires, on the monotonic clock. Later phases of the request do not change this time. */
   readonly endsAt: Milliseconds;
-  /** Whether the pause has succeeded or failed. The proxy does not repeat a failed pause. */
+  /** True once the attempt to pause has ended, with success or failure. The proxy does not repeat a failed pause. */
   isDecided: boolean;
   /**
    * The clients may continue as soon as PgBouncer uses this revision of the route (the address of the primary).
@@ -62,14 +62,16 @@ interface SeenRequest {
 const REMEMBERED = 32;
 
 /**
- * Pauses and resumes PgBouncer as a switchover requests it in etcd. The pause manager ends a pause when its time is
- * over.
+ * Pauses and resumes PgBouncer when a switchover asks for this through etcd. The pause manager ends a pause when its
+ * time is over.
  */
 export class PauseRequestHandler implements Service {
   readonly name = 'pause-requests';
   /** What this proxy answers to the switchover: whether its clients are paused. */
   readonly pause = new Latest<ProxyPause>({ kind: 'running' });
-  /** Resolves when the first request was read and its pause has begun or failed, or when there is no request. */
+  /**
+   * Resolves after the first read from etcd. If that read finds a request, the proxy first tries to pause its clients.
+   */
   readonly ready: Promise<void>;
   readonly #options: PauseRequestHandlerOptions;
   readonly #log: Log;
@@ -247,10 +249,7 @@ export class PauseRequestHandler implements Service {
     }
   }
 
-  /**
-   * Ends the pause of one switchover. Tries until this succeeds, or until there is a newer request, which then decides
-   * about the clients.
-   */
+  /** Ends the pause of one switchover. Retries until this succeeds, or until a newer request arrives. */
   async #letGo(id: string, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;

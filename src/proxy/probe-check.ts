@@ -29,7 +29,7 @@ export class ProbeCheck {
     this.#log = log;
   }
 
-  /** Logs once what keeps the probe from working. @returns whether the finding is reliable */
+  /** Logs each problem of the probe once. @returns whether the finding is reliable */
   see(address: Address, finding: ProbeFinding): boolean {
     switch (finding.kind) {
       case 'gone':

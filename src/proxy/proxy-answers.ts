@@ -19,7 +19,7 @@ export interface ProxyKnowledge {
 /** How often the PgBouncers have to be checked, so that the answers are not too old. */
 export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
 
-/** How old the last check of the PgBouncers may be for /readyz. A failed check counts immediately. */
+/** /readyz fails if the last check of the PgBouncers is older than this. It also fails as soon as a check fails. */
 const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
@@ -33,7 +33,7 @@ export class ProxyAnswers {
     this.#known = known;
   }
 
-  /** Whether every PgBouncer of this host leads to the published primary. */
+  /** Whether every PgBouncer of this host points to the primary that is published in etcd. */
   primary(): HealthAnswer {
     return this.#leads(OLDEST_HEARD);
   }

@@ -8,7 +8,7 @@ import { monotonic } from '../util/clock.js';
 import { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
 
-/** Follows the route in etcd: the address of the primary. Ignores readings that are older than the known route. */
+/** Watches the route (the address of the primary) in etcd. Ignores values that are older than the known route. */
 export class PublishedRoute {
   readonly latest = new Latest<Route | undefined>(undefined);
   readonly services: readonly Service[];
@@ -83,8 +83,8 @@ export class PublishedRoute {
       { key: this.#key, found },
       `etcd was restored from a backup: ${this.#consequence()} until pgcm supervise has published the primary again`,
     );
-    // Use a revision that is one below the revision from the backup. So the route from the backup can still replace the
-    // current route, if the route from the backup proves to be newer.
+    // Subtract 1 from the revision. Then the route in the restored etcd can still replace the current route, if
+    // `#confirm()` finds that it is correct.
     this.#use({ address, revision: revision > 0n ? revision - 1n : revision });
     if (reading.kind === 'route') this.#unconfirmed = reading.route;
     this.#confirm();

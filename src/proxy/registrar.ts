@@ -33,7 +33,7 @@ export interface RegistrarOptions {
 }
 
 const BATCH_DELAY: Milliseconds = 100;
-/** Changes that nobody waits for are delayed while this process has other work, but for this time at most. */
+/** While this process is busy, it publishes non-urgent changes later. This is the longest delay. */
 const LONGEST_DELAY: Milliseconds = 500;
 
 const LOOK_INTERVAL: Milliseconds = 10_000;
@@ -57,7 +57,7 @@ export class Registrar implements Service {
         {
           name: registration.name,
           run: async (on) => {
-            // During a switchover, a proxy must first pause its clients, or fail to do so. Only then may it register.
+            // A proxy that starts during a switchover registers only after it has tried to pause its clients.
             await Promise.race([requests.ready, untilAborted(on)]);
             await Promise.all([this.#publishForever(on), registration.run(on)]);
           },
@@ -78,8 +78,8 @@ export class Registrar implements Service {
         );
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
-      // A PgBouncer that was down may work as soon as it has accepted the route. Until it is inspected again, pgcm
-      // refuses to move the primary.
+      // pgcm refuses a switchover while a PgBouncer is reported as down. So inspect such a PgBouncer again as soon as
+      // the state of the route changes.
       await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
     }
   }
@@ -143,7 +143,10 @@ export class Registrar implements Service {
   }
 }
 
-/** The hold as other hosts see it. Its start time is left out, because it is on the clock of this process. */
+/**
+ * Tells other hosts whether clients wait because the primary is lost. Leaves out the start time, which comes from the
+ * monotonic clock of this process.
+ */
 function heldBy(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };
 }

@@ -66,7 +66,7 @@ export interface RouteApplierOptions {
   /** The minimum time between two changes of the config file when only standbys have changed; by default 3 s. */
   readonly standbyInterval?: Milliseconds;
   readonly afterReload?: AfterReload;
-  /** Called at each turn of the loop that applies routes, also after a failure. */
+  /** Called in each iteration of the loop that applies routes, also after a failure. */
   readonly onTurn?: (() => void) | undefined;
 }
 
@@ -132,12 +132,12 @@ export class RouteApplier implements Service {
     return this.#published.since;
   }
 
-  /** When every PgBouncer last led to the published address of the primary; undefined: never. */
+  /** The last time when all PgBouncers pointed to the published primary. Undefined: never. */
   get ledAt(): Milliseconds | undefined {
     return this.#ledAt;
   }
 
-  /** Like `ledAt`, but undefined if a PgBouncer led elsewhere or did not answer at the last check. */
+  /** Like `ledAt`, but undefined if a PgBouncer pointed to another host or did not answer at the last check. */
   get verifiedAt(): Milliseconds | undefined {
     return this.#leadsElsewhere ? undefined : this.#ledAt;
   }
@@ -178,7 +178,7 @@ export class RouteApplier implements Service {
     }
   }
 
-  /** @returns whether every PgBouncer leads to the route */
+  /** @returns whether every PgBouncer uses this route */
   async #attempt(route: Route, number: number, signal: AbortSignal): Promise<boolean> {
     const before = this.states.value;
     const started = monotonic();
@@ -248,7 +248,7 @@ export class RouteApplier implements Service {
     this.#log.info(events.pgbouncerReload, { host: written.address, bouncer: name });
   }
 
-  /** @returns the result of `work`; undefined after an error, which is logged unless it was logged already */
+  /** @returns the result of `work`; undefined after an error. Each error is logged only once */
   async #try<T>(
     { signal, retryIn, problems }: Attempt,
     part: keyof typeof ERROR_EVENTS,

@@ -30,7 +30,8 @@ export async function localBouncer(system: System): Promise<PgBouncer> {
 }
 
 /**
- * Starts `pgcm proxy`, and lets PgBouncer use its configuration. An existing template stays as it is.
+ * Starts `pgcm proxy`, and restarts PgBouncer with the configuration that the proxy writes. An existing template stays
+ * as it is.
  * @param port the port of PostgreSQL
  */
 export async function startBouncer(

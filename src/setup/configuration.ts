@@ -117,7 +117,7 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
     // Calls through this gateway would have the rights of etcd's own certificate.
     ENABLE_GRPC_GATEWAY: 'false',
-    // In a local network, etcd then needs less than a second to replace a lost leader.
+    // With these two values and a local network, etcd needs less than a second to replace a lost leader.
     HEARTBEAT_INTERVAL: '50',
     ELECTION_TIMEOUT: '500',
     AUTO_COMPACTION_RETENTION: '1h',
@@ -135,7 +135,7 @@ ssl_key_file = '${places.postgresKey}'
 `;
 
 /**
- * Adapts the example template for PgBouncer: all databases lead to the primary, and all connections to PostgreSQL are
+ * Adapts the example template for PgBouncer: all databases point to the primary, and all connections to PostgreSQL are
  * encrypted.
  */
 export function bouncerTemplate(example: string, host: 'database' | 'app', port: number): string {

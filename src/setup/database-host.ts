@@ -26,7 +26,7 @@ export async function configureDatabaseHost(
   await bouncerPassword(system);
 }
 
-/** libpq accepts only a file that nobody but its owner can read. */
+/** Writes the password file for the role `app`. libpq ignores the file if other users can read it. */
 export async function writeAppPassfile(
   system: System,
   { app }: Pick<ClusterSecrets['passwords'], 'app'>,
@@ -34,7 +34,7 @@ export async function writeAppPassfile(
   await system.write(places.appPassfile, `*:*:*:app:${app}\n`, { owner: 'root:root', mode: 0o600 });
 }
 
-/** From now on, this host can admit new hosts, and renews its certificate. */
+/** Enables the systemd units that admit new hosts and renew the certificate of this host. */
 export async function acceptHosts(system: System): Promise<void> {
   await system.folder(places.tokens, { owner: 'pgcm:pgcm', mode: 0o700 });
   await system.enable('pgcm-join.socket', 'pgcm-renew.timer');

@@ -20,7 +20,7 @@ export const APP_ROLE = 'pgcm-app';
 /** With three members, etcd continues if one of them is lost. More members would only make each write slower. */
 const ENOUGH = 3;
 
-/** How the stores read etcd. */
+/** The poll interval and the timeout for reads from etcd. */
 export const reading = { pollInterval: 60_000, getTimeout: 5_000 };
 
 /** Connects with the certificate of this host, and closes the connection after `work`. */
@@ -47,7 +47,7 @@ async function connect(
   return createEtcd({ endpoints, namespace: '', ...limits, tls }, log);
 }
 
-/** Debian starts an etcd of its own after the installation. It uses the same port, so it has to stop. */
+/** Stops the etcd service that Debian's package starts, because pgcm-etcd needs the same port. */
 export async function stopDebiansEtcd(system: System): Promise<void> {
   if (!(await system.succeeds('systemctl', ['is-active', '--quiet', 'etcd']))) return;
   const list = ['--endpoints=http://127.0.0.1:2379', 'get', '', '--prefix', '--keys-only', '--limit=1'];
@@ -75,7 +75,7 @@ export async function startFirstMember(
   await system.enable(UNIT);
   await until('starting etcd', 30_000, () => answers(etcd, signal), LOOK, signal);
   if (known !== undefined && known !== etcdSettings(start)) return;
-  // From now on, a host that has lost the data of etcd does not create a second cluster by accident.
+  // With the state `existing`, etcd does not create a second cluster by accident if this host loses its etcd data.
   await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), everybody);
 }
 
@@ -85,7 +85,10 @@ export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean>
   return true;
 }
 
-/** Without a certificate of this cluster, nobody can use etcd. Application hosts may only do what a proxy needs. */
+/**
+ * Enables authentication in etcd: every client needs a certificate of this cluster. Application hosts may only do what
+ * a proxy needs.
+ */
 export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void> {
   const admin = new EtcdAdmin(etcd);
   await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
@@ -118,8 +121,8 @@ async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () 
 /**
  * Adds this host to etcd, unless etcd has enough members.
  *
- * With two members that vote, the loss of either one would stop etcd. So the second host only receives the data. It
- * votes as soon as the third host joins.
+ * With two voting members, the loss of either one would stop etcd. So the second host joins as a learner, which
+ * receives the data but does not vote. It becomes a voting member when the third host joins.
  * @returns whether etcd runs on this host
  */
 export function joinEtcd(etcd: Etcd, given: Surroundings): Promise<boolean> {
@@ -135,7 +138,7 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
   const isAdded = async (): Promise<boolean> => {
     members = await admin.members(signal);
     if (members.some(isThis) || members.length >= ENOUGH) return true;
-    // etcd accepts only one learner. So an earlier host has to vote before this host can be added.
+    // etcd accepts only one learner. So the existing learner must become a voting member before this host can be added.
     await letLearnerVote(members, given);
     await admin.addLearner(url, signal);
     return false;
@@ -163,13 +166,13 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
 }
 
 /**
- * Lets the learner vote, if there is one. etcd refuses this while the learner still receives data, and for some seconds
- * after a change of the members.
+ * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner still receives
+ * data, and for some seconds after a change of the members.
  */
 async function letLearnerVote(members: readonly EtcdMember[], given: Surroundings): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);
   if (learner === undefined) return;
-  // The leader can be any of the members that vote.
+  // The leader can be any of the voting members.
   const endpoints = members.flatMap(({ isLearner, clientUrls }) => (isLearner ? [] : clientUrls));
   await withEtcd(endpoints, given, (etcd) => new EtcdAdmin(etcd).promote(learner, given.signal));
 }

@@ -15,7 +15,7 @@ export interface Existing {
 
 const INCLUDE = `\n# Settings that only apply to one host, such as its certificate.\ninclude_if_exists '${places.postgresSettings}'\n`;
 
-/** These rules come first, so that no other rule refuses the members of the cluster. */
+/** These rules come first in pg_hba.conf, so that no other rule refuses the members of the cluster. */
 const OWN_RULES = `# Added by pgcm: the members of the cluster, and pgcm proxy.
 host  all,replication  replicator  samenet  scram-sha-256
 host  postgres         pgcm_proxy  samenet  scram-sha-256
@@ -41,7 +41,7 @@ export async function findExisting(system: System, dataDirectory: string): Promi
 }
 
 /**
- * Checks what only an administrator can change, because it needs a restart, or disturbs clients.
+ * Checks the settings that pgcm does not change itself, because a change would need a restart or disturb clients.
  * @throws PgcmError `refused` with the command to run
  */
 export async function checkExisting(system: System, { place: { port } }: Existing): Promise<void> {
@@ -65,7 +65,7 @@ export async function checkExisting(system: System, { place: { port } }: Existin
   }
 }
 
-/** Lets the other hosts connect to this PostgreSQL, with the certificate of this host. */
+/** Configures this PostgreSQL to accept connections from the other hosts, and to use the certificate of this host. */
 export async function openExisting(system: System, { place: { port } }: Existing): Promise<void> {
   const show = (name: string): Promise<string> => sql(system, port, `SHOW ${name}`);
   await append(system, await show('config_file'), '', INCLUDE);

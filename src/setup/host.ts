@@ -10,7 +10,7 @@ export interface Host {
   readonly address: string;
 }
 
-/** An address for documentation. Nobody uses it, so the route to it is the default route. */
+/** This address is reserved for documentation (RFC 5737), so only the default route matches it. */
 const ELSEWHERE = '192.0.2.1';
 
 /**
@@ -39,7 +39,10 @@ export function ownAddresses(): readonly string[] {
     .map(({ address }) => address);
 }
 
-/** The kernel chooses the address when a UDP socket is connected. Nothing is sent. Undefined: there is no route. */
+/**
+ * Returns the local address from which this host reaches `host`, or undefined if there is no route. Connecting a UDP
+ * socket reveals this address, and sends nothing.
+ */
 async function addressTowards(host: string): Promise<string | undefined> {
   const socket = createSocket('udp4');
   return new Promise((resolve) => {

@@ -36,8 +36,8 @@ function databaseSubject({ name, address }: Host): Subject {
 }
 
 /**
- * Every database host has the key of the authority, so it signs its own certificate. A certificate that is valid for
- * long enough stays as it is.
+ * Every database host has the key of the certificate authority, so it signs its own certificate. An existing
+ * certificate is kept until it is due for renewal.
  * @returns whether there is a new certificate
  */
 export async function signOwnCertificate(
@@ -54,7 +54,8 @@ export async function signOwnCertificate(
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, everybody);
   await system.write(places.postgresKey, key, onlyPostgres);
-  // This is the last file, so an interrupted run begins again.
+  // Write this file last, because the check above reads it. After an interruption, the next run then writes all files
+  // again.
   await system.write(places.postgresCert, cert, everybody);
   return true;
 }

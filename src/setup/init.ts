@@ -85,7 +85,7 @@ export async function initSteps(given: Surroundings, data: string): Promise<read
   ];
 }
 
-/** An earlier run may have created the passwords. */
+/** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
 async function findSecrets(
   { system, externalEtcd }: Surroundings,
   existing: Existing | undefined,

@@ -12,7 +12,7 @@ import { isFrom, type Token } from './tokens.js';
 
 const LIMIT: Milliseconds = 15_000;
 
-/** The certificate of the authority, and the certificate of this host if it has one. */
+/** The CA certificate of the cluster, and the certificate of this host if it has one. */
 export interface Identity {
   readonly ca: string;
   readonly cert?: string;
@@ -20,8 +20,8 @@ export interface Identity {
 }
 
 /**
- * Asks a database host for the certificate of its authority, and compares it with the token. So the secret of the token
- * is never sent to a foreign server.
+ * Asks a database host for its CA certificate, and compares that certificate with the fingerprint in the token. So the
+ * secret of the token is never sent to a server outside the cluster.
  * @throws PgcmError `unavailable`, or `refused` if the host belongs to another cluster
  */
 export async function findAuthority(host: string, token: Token, signal: AbortSignal): Promise<string> {

@@ -21,7 +21,10 @@ export const joinRequest = z.discriminatedUnion('kind', [
 
 export type JoinRequest = z.infer<typeof joinRequest>;
 
-/** A database host signs its own certificate, because it also has to admit other hosts later. */
+/**
+ * The answer to a new database host. It includes the CA key, with which the host signs its own certificate and later
+ * admits other hosts.
+ */
 export const databaseAnswer = z.object({
   authority: pem,
   authorityKey: pem,

@@ -51,7 +51,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
     headersTimeout: REQUEST_LIMIT,
     handshakeTimeout: REQUEST_LIMIT,
   };
-  // A new host does not know the authority yet. So the service sends the certificate of the authority, too.
+  // A new host does not have the CA certificate yet, so the service sends it, too.
   const tls = { cert: `${cert}\n${authority.cert}`, key, ca: authority.cert, requestCert: true };
   const server = createServer({ ...tls, ...limits, rejectUnauthorized: false }, (request, response) => {
     const from = request.socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'an unknown address';
@@ -130,7 +130,7 @@ async function admit(
   return { text, body };
 }
 
-/** @param configFile postgresql.conf. Empty: a copy of the data contains all configuration files */
+/** @param configFile the path of postgresql.conf. Empty if the file is in the data directory, which is copied anyway */
 async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {
   if (configFile === '') return {};
   const folder = dirname(configFile);
@@ -187,7 +187,10 @@ async function renew(
   return { text: `${commonName} has a new certificate`, body: { certificate, endpoints } };
 }
 
-/** The addresses of all etcd members that have started once. The list is empty if the administrator has set up etcd. */
+/**
+ * The addresses of all etcd members that have started at least once. The list is empty if the administrator has set up
+ * etcd.
+ */
 async function endpointsOf(
   { etcd, isExternalEtcd }: JoinServiceOptions,
   signal: AbortSignal,

@@ -21,7 +21,7 @@ export interface Departure {
   readonly signal: AbortSignal;
 }
 
-/** @throws PgcmError `refused` if the cluster would lose its primary, or acknowledged commits */
+/** @throws PgcmError `refused` if the host is the primary, or is being promoted */
 async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advice: string): Promise<void> {
   const record = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
   if (record.kind !== 'record') return;
@@ -35,7 +35,7 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): P
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const admin = new EtcdAdmin(etcd);
   if (!isExternalEtcd) await admin.removeUser(appHost(name), signal);
-  // An application host that still runs would renew its entry, although it has no rights any more.
+  // Delete the registration of the proxy. A running proxy could otherwise keep it alive, even without its etcd user.
   await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
   await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
   if (isExternalEtcd) return;
@@ -96,7 +96,7 @@ export function leaveSteps(given: Departure, data: string, system: System): read
         await forget(given);
         if (isExternalEtcd) return;
         await off('pgcm-etcd');
-        // With this data, etcd could not join the cluster again.
+        // The old etcd data would prevent this host from joining the cluster again.
         await system.run('rm', ['-rf', `${places.etcdData}/member`]);
       },
     },

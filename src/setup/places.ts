@@ -10,7 +10,10 @@ export const places = {
   /** The certificate of this host, for all parts of pgcm and for etcd. */
   cert: `${folder}/tls/host.crt`,
   key: `${folder}/tls/host.key`,
-  /** The same certificate for PostgreSQL and PgBouncer. PostgreSQL accepts only a key that belongs to its own user. */
+  /**
+   * A copy of that certificate, for PostgreSQL and PgBouncer. PostgreSQL accepts only a key that belongs to its own
+   * user.
+   */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,
   /** Settings of PostgreSQL for this host only. postgresql.conf includes this file. */

@@ -53,8 +53,8 @@ export async function waitForCopy(
 }
 
 /**
- * The roles for applications and for `pgcm proxy`. You can change the function pgcm.clients: it decides whose password
- * hashes the hosts with a PgBouncer receive.
+ * Creates the roles for applications and for `pgcm proxy`. Also creates the function pgcm.clients, which selects the
+ * roles whose password hashes are copied to PgBouncer. You can change that function.
  */
 export async function createRoles(
   system: System,

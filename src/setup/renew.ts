@@ -25,7 +25,7 @@ export interface Renewal {
   readonly signal: AbortSignal;
 }
 
-/** Renews the certificate of this host in time, and notes new members of etcd in the configuration. */
+/** Renews the certificate of this host before it expires, and adds new etcd members to the configuration. */
 export async function renew(given: Renewal): Promise<void> {
   const { system, isExternalEtcd, say, signal } = given;
   if (!isExternalEtcd) await noteEndpoints(given);
@@ -36,7 +36,7 @@ export async function renew(given: Renewal): Promise<void> {
       : await signOwnCertificate(system, authority, await given.host(), signal);
   if (!isNew) return;
   say('this host has a new certificate, which is valid for a year');
-  // All other programs notice the new files by themselves.
+  // Only PostgreSQL and PgBouncer need a reload. All other programs notice the new files by themselves.
   if (authority !== undefined) {
     await system.run('psql', ['-XAtqc', 'SELECT pg_reload_conf()', 'postgres'], { as: 'postgres' });
   }
@@ -52,7 +52,7 @@ async function noteEndpoints({ system, etcd, say, signal }: Renewal): Promise<vo
   }
 }
 
-/** An application host asks the database hosts, one after the other. */
+/** Renews the certificate of an application host. Asks one database host after another until one of them signs it. */
 async function renewThroughService({ system, etcd, log, signal }: Renewal): Promise<boolean> {
   const cert = (await system.read(places.cert)) ?? '';
   if (!isDue(cert, Date.now())) return false;

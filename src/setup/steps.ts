@@ -8,7 +8,7 @@ import { formatDuration } from '../util/durations.js';
 export interface Step {
   /** What the step does, for example `start etcd`. */
   readonly what: string;
-  /** @param report shows how far the step is */
+  /** @param report shows the progress of the step */
   run(report: (progress: string) => void): Promise<void>;
 }
 
@@ -26,7 +26,7 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
     let shown = '';
     const report = (progress: string): void => {
       if (screen.isTerminal) screen.write(`\r\x1b[K${title}: ${progress}`);
-      // In a log, each percent would be a line of its own.
+      // Without a terminal, each report takes a new line. So skip reports in which only the numbers have changed.
       const kind = progress.replace(/\d+/g, '');
       if (!screen.isTerminal && kind !== shown) screen.write(`\n       ${progress}`);
       shown = kind;

@@ -13,10 +13,10 @@ export interface Access {
 }
 
 export const everybody: Access = { owner: 'root:root', mode: 0o644 };
-/** All parts of pgcm. On Debian, PgBouncer and PostgreSQL run as the user postgres, which is in this group. */
+/** Readable by the group pgcm. On Debian, PgBouncer and PostgreSQL run as the user postgres, which is in this group. */
 export const allOfPgcm: Access = { owner: 'root:pgcm', mode: 0o640 };
 export const onlyPostgres: Access = { owner: 'postgres:postgres', mode: 0o600 };
-/** The join service, which admits new hosts. PostgreSQL must not read these files. */
+/** Readable only by the join service, which admits new hosts. PostgreSQL must not read these files. */
 export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };
 
 export interface RunOptions {
@@ -47,7 +47,7 @@ export class System {
     throw new PgcmError('unavailable', `${[file, ...all].join(' ')}: exit status ${status}: ${why}`);
   }
 
-  /** Whether the program can be started, and ends with the exit status 0. */
+  /** Whether the program ends with the exit status 0. Throws if the program cannot be started. */
   async succeeds(program: string, args: readonly string[], options: RunOptions = {}): Promise<boolean> {
     const [file, all] = command(program, args, options);
     const { status } = await exec(file, all, { timeout: TIMEOUT, ...options, signal: this.#signal });
@@ -67,7 +67,7 @@ export class System {
     if ((await this.read(path)) === undefined) await this.write(path, content, access);
   }
 
-  /** Replaces a file in one step. Its folder is created if it is missing. @returns whether the content has changed */
+  /** Replaces a file atomically. Its folder is created if it is missing. @returns whether the content has changed */
   async write(path: string, content: string, { owner, mode }: Access): Promise<boolean> {
     const hasChanged = (await this.read(path)) !== content;
     const target = hasChanged ? `${path}.pgcm-new` : path;
@@ -81,7 +81,7 @@ export class System {
     return hasChanged;
   }
 
-  /** Creates a folder, or changes its access. */
+  /** Creates a folder, or changes its owner and mode. */
   async folder(path: string, { owner, mode }: Access): Promise<void> {
     const [user = '', group = ''] = owner.split(':');
     await this.run('install', ['-d', '-o', user, '-g', group, '-m', mode.toString(8), path]);

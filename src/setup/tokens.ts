@@ -6,7 +6,7 @@ import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { fingerprintOf } from './certificates.js';
 
-/** The length of each part in bytes. */
+/** A token has three parts. These are their lengths in bytes. */
 const ID = 8;
 const SECRET = 16;
 const FINGERPRINT = 16;
@@ -29,7 +29,7 @@ export interface Applicant {
   readonly publicKey: string;
 }
 
-/** What the host that has created the token remembers. */
+/** A host stores this data for each token that it creates. */
 const stored = z.object({
   /** The SHA-256 of the secret. */
   hash: z.string(),
@@ -81,8 +81,8 @@ export class Tokens {
   ): Promise<string> {
     await this.#removeExpired(now);
     const [id, secret] = [randomBytes(ID), randomBytes(SECRET)];
-    // `pgcm join` would read a token that begins with a hyphen as an option. If the first bit is 0, the token begins with
-    // a letter.
+    // A token must not begin with a hyphen, because it would look like an option. If the first bit is 0, the token
+    // begins with a letter.
     id.writeUInt8(id.readUInt8() & 0x7f);
     const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + VALID, joined: [] };
     await this.#write(id.toString('hex'), token);
@@ -110,7 +110,7 @@ export class Tokens {
     const isRight =
       token !== undefined &&
       timingSafeEqual(Buffer.from(token.hash, 'hex'), Buffer.from(hashOf(secret), 'hex'));
-    // Whoever does not know the secret must not learn more about the token.
+    // A wrong token and an expired token get the same error, so that an attacker learns nothing.
     if (!isRight || now > token.until)
       throw forbidden('this token is wrong, or it has expired after an hour');
     if (token.kind === 'app' && kind === 'database')

@@ -12,8 +12,8 @@ import { planOf, type SwitchoverContext } from './context.js';
 const GRACE: Milliseconds = 1_000;
 
 /**
- * Waits until all registered proxies report that their clients wait. Also waits for proxies that register in the
- * meantime. Does not wait for proxies that --force excludes (`exempt` in the plan).
+ * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
+ * in the meantime. Does not wait for proxies that --force excludes (`exempt` in the plan).
  * @returns the ids of the proxies whose clients wait
  * @throws PgcmError as soon as one proxy fails, or `timed-out` if a proxy does not report in time
  */
@@ -62,8 +62,9 @@ function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean
 }
 
 /**
- * Waits until every proxy that may have paused its clients reports that they continue.
- * @param revision each proxy must have applied this route or a newer one; undefined: any route
+ * Waits until the proxies report that they have resumed their clients. This includes every proxy that may have paused.
+ * @param revision the etcd revision of the primary's address. Each proxy must use this revision or a newer one.
+ *   Undefined: any revision
  * @throws PgcmError `timed-out` with the ids of the proxies that did not report in time
  */
 export async function untilProxiesRun(

@@ -36,7 +36,7 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
   return refusing(context.findings, options);
 }
 
-/** With --force, the primary moves even if the clients of a proxy or node with one of these findings are not paused. */
+/** If a proxy or node has one of these findings, --force moves the primary without waiting for its pause. */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
 function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {
@@ -78,8 +78,8 @@ export function settleTimeout(options: SwitchoverOptions): Milliseconds {
 }
 
 /**
- * Examines the cluster repeatedly until no finding prevents the run. Gives up if a finding that prevents the run cannot
- * disappear by itself, or has not disappeared in time.
+ * Examines the cluster repeatedly until no finding prevents the run. Gives up if such a finding cannot disappear by
+ * itself, or has not disappeared in time.
  * @returns the findings that still prevent the run
  */
 export async function examineUntilSettled(
@@ -102,7 +102,7 @@ export async function examineUntilSettled(
   }
 }
 
-/** Adds to the refusals how long pgcm has waited for them to disappear. */
+/** Adds the time that pgcm has waited to the text of each refusal. */
 function addWaited(
   context: SwitchoverContext,
   refusals: readonly Finding[],

@@ -11,7 +11,7 @@ export interface Undo<C> {
   readonly name: string;
   /** What --dry-run prints about this undo. */
   readonly describe: (context: C) => string;
-  /** The undo has a deadline of its own, because the time of the step may be over. */
+  /** The undo has a deadline of its own, because the step may have used up its time. */
   readonly timeout: (context: C) => Milliseconds;
   /** This undo releases clients, so it runs before every other undo. */
   readonly clientsFirst?: true;
@@ -28,8 +28,8 @@ export interface Step<C> {
    */
   readonly undo?: Undo<C>;
   /**
-   * The name of an undo whose work this step does. When this step begins, that undo is removed from the undos that run
-   * at the end.
+   * If this step does the work of an undo, this is the name of that undo. Once this step has begun, that undo no longer
+   * runs at the end.
    */
   readonly undoes?: string;
   /**
@@ -52,7 +52,7 @@ export interface Step<C> {
 }
 
 export interface PipelineResult {
-  /** The step that ended the run by its failure. Later steps did not run. A failed clean-up does not end the run. */
+  /** The step whose failure ended the run. Later steps did not run. A failed clean-up does not end the run. */
   readonly failure: { readonly step: string; readonly refuses: boolean; readonly error: unknown } | undefined;
   readonly cleanupFailures: readonly { readonly name: string; readonly error: unknown }[];
   /** Steps and undos, in the order in which they ran. */

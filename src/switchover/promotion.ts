@@ -13,13 +13,13 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * How long the target waits for its promotion before it answers a probe. Only for probes that pgcm sends before the new
- * address of the primary is published.
+ * pgcm already probes the target (the future primary) before its address is published. The target answers such a probe
+ * when it is promoted, or after this time.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
 
-/** If the target reported at most this long ago that it accepts writes, pgcm does not probe the target again. */
+/** A successful probe stays valid for this long, so pgcm does not have to repeat it. */
 const FRESH: Milliseconds = 500;
 
 /** Waits until the target is published as primary and reports that it accepts writes. @returns the new route */
@@ -105,7 +105,7 @@ async function untilPublished(
   }, signal);
 }
 
-/** Waits until the target accepts writes. The published route alone does not prove this. */
+/** Waits until the target accepts writes. Its address in etcd does not prove this. */
 async function untilTakesWrites(
   context: SwitchoverContext,
   target: Located,

@@ -16,9 +16,9 @@ import { pause } from './steps/pause.js';
 import { rejoin } from './steps/rejoin.js';
 
 /**
- * The steps of a failover, in order. To add a step, write a file in steps/ and add a line here. If a step up to
- * `migrate` fails, the undos of this step and of all earlier steps run: release, unmigrate, unlock. In a successful
- * run, these undos are regular steps.
+ * The steps of a failover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
+ * earlier step fails, pgcm undoes every step that has begun. The undo actions are `release`, `unmigrate` and `unlock`.
+ * In a successful run, they are regular steps.
  */
 export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   check,

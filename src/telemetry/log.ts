@@ -29,8 +29,7 @@ export function createLog({ write, format }: LogOptions): Log {
 }
 
 /**
- * Merges the fields of `with` and the fields of the event. Without this, pino would write a field twice if it is in
- * both.
+ * Merges the common fields from `with()` and the fields of the event. Otherwise pino could write the same field twice.
  */
 function wrap(logger: Logger, common: Fields): Log {
   const at =
@@ -73,8 +72,8 @@ export function toLogfmt(record: unknown): string {
 
 function logfmtValue(value: unknown): string {
   const text = typeof value === 'string' ? value : JSON.stringify(value);
-  // logfmt quotes like JSON. JSON.stringify does not escape the control characters from U+007F to U+009F, so they are
-  // escaped here.
+  // logfmt uses the same quoting as JSON. JSON.stringify does not escape the control characters from U+007F to U+009F,
+  // so they are escaped here.
   return /^[^\s"=\\\p{Cc}]+$/u.test(text)
     ? text
     : JSON.stringify(text).replace(

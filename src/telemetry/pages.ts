@@ -28,8 +28,8 @@ export function lagPage(usual: number, check: (mostLag: number) => HealthAnswer)
 }
 
 /**
- * Answers 503 if an internal loop of the daemon is stuck. In that case, the watchdog of the service manager gets no
- * messages, either.
+ * Answers 503 if an internal loop of the daemon is stuck. In that case, the daemon also stops notifying the systemd
+ * watchdog.
  */
 export function alivePage(vitals: Vitals): Page {
   return () => {
@@ -64,7 +64,7 @@ export function metricsPage(metrics: readonly Metric[], onRead: () => void = () 
 
 /** Creates a new registry, because all daemons in a process would share the global registry. */
 async function registryOf(metrics: readonly Metric[]): Promise<Registry> {
-  // These are only parts of prom-client. The whole package would need up to 8 MB more memory.
+  // Import only parts of prom-client. The whole package would need up to 8 MB more memory.
   const { default: Counter } = await import('prom-client/lib/counter.js');
   const { default: Gauge } = await import('prom-client/lib/gauge.js');
   const { default: Registry } = await import('prom-client/lib/registry.js');

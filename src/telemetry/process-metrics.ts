@@ -33,7 +33,7 @@ export interface Source {
   readonly name: string;
   /**
    * When the source last answered, on the monotonic clock. Undefined: it never answered. For the source `pgbouncer` of
-   * `pgcm proxy`, this is the last time when every PgBouncer led to the published address of the primary.
+   * `pgcm proxy`, this is the last time when every PgBouncer pointed to the published address of the primary.
    */
   readonly heardAt: () => Milliseconds | undefined;
 }

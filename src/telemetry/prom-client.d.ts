@@ -1,4 +1,4 @@
-// The types of single files of prom-client. The package itself has types only for the whole.
+// Type declarations for individual files of prom-client. The package declares types only for its main module.
 
 declare module 'prom-client/lib/counter.js' {
   export { Counter as default } from 'prom-client';

@@ -1,6 +1,6 @@
 import { quote } from '../domain/address.js';
 
-/** A text in double braces that Handlebars does not support, but Go's templates do. */
+/** An expression in double braces that is valid in Go's templates, but not in Handlebars. */
 export interface GoOnly {
   readonly why: string;
   readonly offset: number;

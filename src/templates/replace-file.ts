@@ -149,8 +149,8 @@ async function writeTemporary(
   const { O_CREAT, O_EXCL, O_WRONLY } = constants;
   const file = await openFile(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
   try {
-    // This call may be synchronous, because it only copies a few kilobytes to the kernel. The flush to the disk takes
-    // time.
+    // This call may be synchronous, because it only copies a few kilobytes to the kernel. Only the flush below waits
+    // for the disk.
     writeFileSync(file, content);
     setAttributes(file, existing, attributes);
     await flush(file);

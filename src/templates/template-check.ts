@@ -17,8 +17,8 @@ export interface NamesCheck {
 }
 
 /**
- * Checks that every placeholder has a known name, and that values that may be missing are inside an #if. The strict
- * mode of Handlebars notices unknown names only while rendering, and not inside blocks.
+ * Checks that every placeholder has a known name, and that optional values are used only inside an #if. The strict mode
+ * of Handlebars notices unknown names only while rendering, and not inside blocks.
  */
 export function checkNames(tree: hbs.AST.Program, names: Shape): NamesCheck {
   const used = new Set<string>();
@@ -126,7 +126,7 @@ function hasHash(node: { hash?: hbs.AST.Hash | undefined }): boolean {
 
 interface Resolved {
   readonly shape: Shape;
-  /** The same key for every way to write this path. */
+  /** Identifies the path. Different spellings of the same path have the same key. */
   readonly key: string;
 }
 

@@ -21,8 +21,8 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
 }
 
 /**
- * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. After
- * that, this function ends even if `work` ignores its signal. So a frozen server cannot block the caller.
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. At that
+ * moment, this function throws, even if `work` ignores its signal. So a frozen server cannot block the caller.
  *
  * @throws PgcmError `timed-out` (its message contains `what`) or `aborted`, or whatever `work` throws
  */

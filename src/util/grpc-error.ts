@@ -1,5 +1,5 @@
 /**
- * Removes what nobody needs from an error text of grpc-js. Without times and notes, the same problem has the same text in
+ * Removes timestamps and notes from an error message of grpc-js. Without them, the same problem has the same text in
  * each attempt, so it is logged only once.
  */
 export function tidyGrpcError(details: string): string {

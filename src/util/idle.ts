@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from './clock.js';
 
-/** If a turn of the event loop takes longer than this, the process has other work. */
+/** If an iteration of the event loop takes longer than this, the process has other work. */
 const BUSY: Milliseconds = 5;
 
 /** Waits until this process has no other work, for `ms` at most. Call this before work that is not urgent. */

@@ -2,7 +2,10 @@
 export class LogOnce {
   readonly #logged = new Map<string, Set<string>>();
 
-  /** Whether to log this problem. True if the subject has not failed for this reason since it last worked. */
+  /**
+   * Whether to log this problem. True only the first time for each subject and reason, until `settle()` resets the
+   * subject.
+   */
   isNew(subject: string, reason: string): boolean {
     const reasons = this.#logged.get(subject) ?? new Set();
     this.#logged.set(subject, reasons);

@@ -4,9 +4,9 @@ import type { Milliseconds } from '../domain/time.js';
 const SLICES = 4;
 
 /**
- * A timer for answers from other hosts. If this process was frozen, it may not have read an answer that has already
- * arrived. A normal timer could fire before the process reads this answer. This timer fires only after the process has
- * read its sockets several times.
+ * A timer for answers from other hosts. An answer may arrive while this process is frozen. When the process continues,
+ * a normal timer could fire before the answer is read. This timer fires only after the process has read its sockets
+ * several times.
  *
  * @returns a function that cancels the timer
  */
@@ -15,7 +15,7 @@ export function patientTimer(ms: Milliseconds, onEnd: () => void): () => void {
   let turn: NodeJS.Immediate | undefined;
   const wait = (left: number): void => {
     timer = setTimeout(() => {
-      // Immediates run after the sockets were read.
+      // Node.js reads its sockets before it runs the callback of setImmediate.
       turn = setImmediate(() => (left > 1 ? wait(left - 1) : onEnd()));
     }, ms / SLICES);
   };

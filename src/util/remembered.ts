@@ -1,6 +1,5 @@
 /**
- * Returns a function that calls `ask`. After `ask` has succeeded once, the function returns this result without calling
- * `ask` again.
+ * Wraps `ask`, and caches its first successful result. Errors are not cached.
  */
 export function remembered<T>(ask: (signal: AbortSignal) => Promise<T>): (signal: AbortSignal) => Promise<T> {
   let known: { readonly value: T } | undefined;

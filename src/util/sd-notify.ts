@@ -13,13 +13,13 @@ export interface NotifyEnvironment {
 export interface NotifyOptions {
   /** READY=1 is sent when this promise resolves. By default the daemon is ready as soon as it runs. */
   readonly ready?: Promise<unknown> | undefined;
-  /** Why the daemon counts as dead although its event loop works. Undefined: the daemon is alive. */
+  /** Returns why the daemon is stuck, or undefined if it works. A stuck daemon sends no watchdog messages. */
   readonly stuck?: () => string | undefined;
 }
 
 /**
- * Tells the service manager when the daemon is ready, and regularly that it lives. Node cannot write to the socket of
- * the service manager, so this function runs systemd-notify. The unit needs NotifyAccess=all for that.
+ * Tells the service manager when the daemon is ready, and then sends regular watchdog messages. Node cannot write to
+ * the socket of the service manager, so this function runs systemd-notify. The unit needs NotifyAccess=all for that.
  *
  * @returns undefined if the service manager does not want such messages
  */
@@ -60,7 +60,7 @@ export function sdNotify(
   };
 }
 
-/** A third of the allowed time, so that two messages may get lost. */
+/** Returns a third of the watchdog timeout, so that a lost message does not cause a restart. */
 function watchdogInterval(usec: string | undefined): Milliseconds | undefined {
   const parsed = Number(usec);
   return usec !== undefined && parsed > 0 ? parsed / 1_000 / 3 : undefined;

@@ -16,8 +16,8 @@ export interface ServiceFailure {
  * Runs all services until the signal is aborted, or until one of them ends. Then stops the services that still run, and
  * waits until they have ended.
  *
- * @returns all failures, in the order in which they occurred. It is no failure if a service throws `aborted` because it
- * was stopped.
+ * @returns all failures, in the order in which they occurred. The error `aborted` from a stopped service does not count
+ * as a failure.
  */
 export async function runServices(
   services: readonly Service[],

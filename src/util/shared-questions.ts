@@ -7,9 +7,9 @@ interface Round {
 }
 
 /**
- * Many callers may ask the same question at the same time, and the answer may need much work. So the work for one
- * question never runs twice at the same time. Callers that ask during a run wait for the next run, and share its
- * answer. So no answer is older than its question.
+ * Lets concurrent callers share the answer to an expensive request (a "question"). The work for one question never runs
+ * twice at the same time. Callers that ask during a run wait for the next run, and share its answer. So a caller never
+ * gets data that was read before it asked.
  */
 export class SharedQuestions {
   /** For each question, the run that has not begun yet. */

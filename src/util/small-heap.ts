@@ -4,10 +4,10 @@ const DEFAULT_GROWTH = 2;
 
 /**
  * Loads modules without letting V8's space for young objects grow. Otherwise this space would grow to 32 MB and never
- * shrink, because everything that loading creates stays alive.
+ * shrink, because the objects of loaded modules are never freed.
  *
- * @param span `for-good`: the space stays small afterwards, too. This costs a fraction of a millisecond for each
- * megabyte that the process allocates.
+ * @param span With `for-good`, the space also stays small after the modules are loaded. This costs a fraction of a
+ * millisecond for each megabyte that the process allocates.
  */
 export async function loadInSmallHeap<T>(
   load: () => Promise<T>,

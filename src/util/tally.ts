@@ -1,4 +1,7 @@
-/** Counts events by kind. Kinds that are given at the start begin with 0, so that Prometheus sees the first event. */
+/**
+ * Counts events by kind. The counters for `kinds` exist from the start, with the value 0. Otherwise Prometheus would
+ * not see the first event as an increase.
+ */
 export class Tally<K extends string = string> implements Iterable<readonly [K, number]> {
   readonly #counts = new Map<K, number>();
 

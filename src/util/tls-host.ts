@@ -10,7 +10,7 @@ const NO_NAME = 'address.invalid';
 export interface TlsHost {
   /** For the gRPC channel. */
   readonly channel: Readonly<Record<string, string>>;
-  /** Checks that the certificate is valid for the host, and not for the name that was sent. */
+  /** Checks the certificate against the real host. Ignores the TLS server name, which may be NO_NAME. */
   readonly verify: { checkServerIdentity(name: string, peer: PeerCertificate): Error | undefined };
   /** When the certificate of the host expires. Undefined until the first connection. */
   readonly expires: () => Date | undefined;

@@ -2,7 +2,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from './clock.js';
 import { formatDuration } from './durations.js';
 
-/** The time that a turn of a loop may take in addition to its deadlines, on a very busy machine. */
+/** A margin for very busy machines: one iteration of a loop may exceed its timeouts by this much. */
 export const STUCK_AFTER: Milliseconds = 30_000;
 
 interface Loop {
@@ -12,16 +12,16 @@ interface Loop {
 }
 
 /**
- * Checks that the loops of a daemon still work. Each loop reports every turn, even a failed one. If a loop has reported
- * nothing for longer than a turn can take, it is stuck. Then /healthz answers 503, and the service manager restarts the
- * daemon because its watchdog gets no messages.
+ * Checks that the loops of a daemon still work. Each loop reports every iteration, even a failed one. If a loop has
+ * reported nothing for longer than an iteration can take, it is stuck. Then /healthz answers 503, and the service
+ * manager restarts the daemon because its watchdog gets no messages.
  */
 export class Vitals {
   readonly #loops: Loop[] = [];
 
   /**
-   * @param limit longer than any turn can take
-   * @returns a function that the loop calls at each turn
+   * @param limit must be longer than the slowest possible iteration
+   * @returns a function that the loop calls in each iteration
    */
   watch(name: string, limit: Milliseconds): () => void {
     const loop: Loop = { name, limit, turnedAt: monotonic() };
@@ -29,13 +29,13 @@ export class Vitals {
     return () => (loop.turnedAt = monotonic());
   }
 
-  /** Which loop is stuck, and for how long. Undefined: none. */
+  /** Says which loop is stuck, and for how long. Undefined if all loops work. */
   get stuck(): string | undefined {
     const late = this.#loops.find((loop) => monotonic() - loop.turnedAt > loop.limit);
     return late && `the loop "${late.name}" is stuck: it has not run for ${formatDuration(silenceOf(late))}`;
   }
 
-  /** The time since the last turn of each loop. */
+  /** The time since the last iteration of each loop. */
   get silences(): readonly (readonly [name: string, ms: Milliseconds])[] {
     return this.#loops.map((loop) => [loop.name, silenceOf(loop)]);
   }

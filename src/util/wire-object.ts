@@ -29,8 +29,8 @@ export function object<S extends z.ZodRawShape>(
 type Sparse<T, K extends keyof T> = Omit<T, K> & { readonly [N in K]?: T[N] };
 
 /**
- * An object with fields that few clusters need. In the program, the object has such a field only if the field has a
- * value.
+ * Leaves the fields in `names` out of the decoded object if they are undefined. Use this for fields that few clusters
+ * need.
  */
 export function sparse<T extends object, Json, K extends keyof T>(
   type: z.ZodType<T, Json>,

@@ -47,7 +47,7 @@ describe("pgcm's own resource agent without fencing", () => {
       );
   });
 
-  it('a member that may lack commits is not promoted, even if it has the highest promotion score when it is reconnected', async () => {
+  it('a member that may lack commits is not promoted, even if it rejoins with the best promotion score', async () => {
     const [primary, sync] = [await cluster.primary(), await cluster.sync()];
     const third = cluster.nodes.find((node) => node !== primary && node !== sync) ?? '';
     const score = (...args: string[]): ReturnType<Cluster['run']> =>

@@ -24,7 +24,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
   const record = async (): Promise<Record> =>
     JSON.parse(await cluster.etcdctl('get', '--print-value-only', '/pgcm/entitlement')) as Record;
 
-  /** Waits until the cluster has become complete again by itself. */
+  /** Waits until the cluster has recovered by itself. */
   const whole = (): Promise<void> =>
     eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 120_000,
@@ -80,7 +80,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
       );
   });
 
-  it('while pgcm supervise is stopped, a commit waits for a frozen standby, because nobody removes this standby from the record of who may be promoted', async () => {
+  it('while pgcm supervise is stopped, a frozen synchronous standby is not replaced, so commits wait', async () => {
     const [primary, sync] = [await cluster.primary(), await cluster.sync()];
     await cluster.service(primary, 'stop', 'pgcm-supervise');
     try {

@@ -99,7 +99,7 @@ describe('pgcm cleanup on a real cluster', () => {
     );
   });
 
-  it('forgets a proxy only if this proxy is no longer registered', async () => {
+  it('--forget-proxy works only for a proxy that is no longer registered in etcd', async () => {
     const there = await cleanup('--forget-proxy', 'app01');
     assert.equal(there.status, 6, there.stdout);
     assert.match(there.stdout, /proxy app01 is still registered, so pgcm does not forget this proxy/);

@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.js';
 /** The addresses of etcd, as an argument for etcdctl. */
 const ENDPOINTS = '--endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379';
 
-/** A playground, with the commands and queries that acceptance tests need. */
+/** A test cluster on this machine (a playground), with the commands and queries that acceptance tests need. */
 export class Cluster {
   readonly nodes = ['pg01', 'pg02', 'pg03'] as const;
 
@@ -143,7 +143,7 @@ export class Cluster {
   }
 
   /**
-   * The address of the server that a new client of this PgBouncer reaches, or `standby` if this server is a standby.
+   * Connects through this PgBouncer, and returns the address of the server. Returns `standby` for a standby.
    */
   leadsTo(bouncer: string): Promise<string> {
     const url = `host=${bouncer} port=6432 dbname=app user=app connect_timeout=5`;
@@ -196,7 +196,7 @@ export class Cluster {
     );
   }
 
-  /** Starts a demoted primary again if the stock agent has left it down. Then waits until the cluster is complete. */
+  /** Starts a demoted primary again if the stock agent has left it down. Then waits until the cluster is healthy. */
   async heal(): Promise<void> {
     await rejoin(this.playground);
     await eventually(async () => (await missingInCluster(this.playground)) === undefined, {

@@ -8,8 +8,8 @@ import { Session } from './session.js';
 
 export const onlyInFullRun = 'in this test, etcd is down for 40 s';
 
-// In this test, all of etcd is down for longer than every lease, and longer than every delay before a daemon tries
-// again to reach etcd. By default, the outage takes 40 s. With PGCM_TEST_ETCD_OUTAGE=600, it takes ten minutes.
+// In this test, all of etcd is down for longer than any lease or retry delay of the daemons. By default, the outage
+// takes 40 s. With PGCM_TEST_ETCD_OUTAGE=600, it takes ten minutes.
 
 const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
 /** The pause between two statements of a client during the outage. */
@@ -21,8 +21,7 @@ const statementEveryMs = 1_000;
  */
 const convergedWithinMs = 5_000;
 /**
- * The primary works during the whole test. So if a statement takes longer, pgcm has made the client wait without a
- * reason.
+ * The time limit for a statement. The primary works during the whole test, so pgcm has no reason to delay clients.
  */
 const answeredWithinMs = 5_000;
 
@@ -126,8 +125,8 @@ function fileOf(host: string): Promise<string> {
 }
 
 /**
- * Writes the route as soon as etcd accepts writes again. The route is the same as before the outage. The returned times
- * come from the same clock as the times in the logs.
+ * Writes the route (the address of the primary) as soon as etcd accepts writes again. The route is the same as before
+ * the outage. The returned times come from the same clock as the times in the logs.
  */
 async function publishAgain(address: string): Promise<{ back: number; published: number; revision: bigint }> {
   const etcdctl = `env ETCDCTL_API=3 etcdctl --endpoints=${cluster.nodes
@@ -148,7 +147,7 @@ async function publishAgain(address: string): Promise<{ back: number; published:
   return { back: Number(back), published: Number(published), revision: BigInt(revision) };
 }
 
-/** The proxies that report in etcd that they have applied a route with at least this revision. */
+/** Returns the proxies that have applied this revision of the route, or a later one. */
 async function acknowledged(revision: bigint): Promise<readonly string[]> {
   const values = await cluster.etcdctl('get', '--prefix', '--print-value-only', '/pgcm/proxies/');
   return values
@@ -159,7 +158,7 @@ async function acknowledged(revision: bigint): Promise<readonly string[]> {
     .map(({ id }) => id);
 }
 
-/** For each proxy, the last time when it logged that it has registered with a new lease. */
+/** Returns when each proxy last registered in etcd, according to its log. */
 async function registrations(bouncers: readonly Bouncer[]): Promise<readonly (number | undefined)[]> {
   const logs = bouncers.map(({ name, mark }) => cluster.logSince(name, 'pgcm-proxy', mark));
   return (await Promise.all(logs)).map((lines) => {

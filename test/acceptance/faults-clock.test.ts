@@ -86,7 +86,7 @@ describe('while the wall clock jumps', () => {
     assert.ok(steadyLater - steady < 60_000, 'the monotonic clock jumped, too');
   });
 
-  it('a switchover succeeds, and its pause and its lock last during the jumps', async () => {
+  it('a switchover succeeds, and the jumps end neither its pause nor its lock', async () => {
     const held = await HeldRun.at(cluster, 'pause', 'end', { through: jumping });
     const pausedAt = machineClock();
     // Wait for 12 s in total. The lease of the lock lasts only 10 s, so pgcm must renew this lease during the jumps.

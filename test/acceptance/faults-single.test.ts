@@ -137,7 +137,7 @@ describe('switchovers with problems', () => {
     }));
 });
 
-/** The fields that these requests need besides the mandate, which names the switchover and its lock. */
+/** The extra fields of some requests. Every request also has a mandate, which names the switchover and its lock. */
 const details: Readonly<Record<string, object>> = {
   pause: { timeout: 5, expiry: 5 },
   terminate: { older_than_ms: 3_600_000 },

@@ -50,7 +50,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
     }
   }
 
-  /** For each of these proxies, the kind of hold that it reports in etcd. `gone`: the proxy is not registered. */
+  /** For each of these proxies, returns whether it holds its clients, or `gone` if it is not registered in etcd. */
   async function holds(bouncers: readonly string[]): Promise<readonly string[]> {
     const states = bouncers.map(async (id) => {
       const text = await cluster.etcdctl('get', '--print-value-only', `/pgcm/proxies/${id}`);

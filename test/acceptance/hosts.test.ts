@@ -10,7 +10,7 @@ before(async () => {
 });
 after(() => hosts.end());
 
-/** Whether `one` gets an answer from `two`. Every answer will do, also a refusal. */
+/** Whether host `one` reaches host `two`. The port is closed, so "connection refused" means yes. */
 async function reaches(): Promise<boolean> {
   const { stderr } = await hosts.run('one', 'timeout 1 bash -c "</dev/tcp/two/1"');
   return stderr.includes('refused');
@@ -38,5 +38,5 @@ it('a host can be cut off from the network', async () => {
   await hosts.cut('two');
   assert.equal(await reaches(), false);
   await hosts.heal('two');
-  await eventually(reaches, { limit: 10_000, what: 'two answers again' });
+  await eventually(reaches, { limit: 10_000, what: 'the host `two` answers again' });
 });

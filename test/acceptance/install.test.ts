@@ -36,7 +36,7 @@ describe('the installation that the README describes', () => {
   let hosts: Hosts;
   before(async () => {
     hosts = await bootReadmeHosts({ name: 't-install', isInstalled: true });
-    // apt asks a person whether to continue.
+    // Without this setting, apt would ask for confirmation.
     const yes = `echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/yes`;
     for (const name of names) await hosts.check(name, yes);
   });
@@ -110,7 +110,7 @@ describe('the installation that the README describes', () => {
     await eventually(areNew, { limit: 60_000, every: 1_000, what: 'all programs use the new certificate' });
   }
 
-  it('an application writes while pgcm is upgraded, a certificate is renewed, the primary moves, and then loses its power', async () => {
+  it('clients keep writing through an upgrade, a certificate renewal, a switchover and a power loss', async () => {
     await sql('app1', 'create table load (id bigint primary key, client int not null)');
     const load = startLoad(hosts);
     await eventually(async () => Number(await sql('app1', 'select count(*) from load')) > 100);
@@ -167,7 +167,7 @@ describe('the installation that the README describes', () => {
     assert.match(await status('pg01'), row);
   });
 
-  it('a host that is lost can be removed, but not while it still works', async () => {
+  it('pgcm remove removes a lost host, but refuses to remove a running host', async () => {
     const lost = names.slice(0, 3).find((name) => name !== 'pg01') ?? assert.fail();
     if ((await primary()) === lost) await hosts.check('pg01', 'pgcm failover');
     const refusal = await hosts.run('pg01', `pgcm remove ${lost}`);
@@ -230,7 +230,7 @@ it('pgcm init takes over the database of Debian, and uses an existing etcd and a
   }
 });
 
-/** Other hosts can use the etcd that Debian has started. */
+/** Makes the etcd from the Debian package reachable for other hosts. */
 const ownEtcd = `
 printf '%s\\n' ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://10.0.0.1:2379 >>/etc/default/etcd
 systemctl restart etcd
@@ -241,7 +241,7 @@ mkdir -p /etc/pgcm/tls /etc/pgcm/join
 openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=Our CA' -days 3650 -keyout /etc/pgcm/join/ca.key -out /etc/pgcm/tls/ca.crt
 `;
 
-/** The clients of the benchmarks, on the application host. They write for a fixed time, and never repeat a statement. */
+/** Runs the benchmark clients on the application host. They write until they are stopped, and never retry. */
 async function startLoad(hosts: Hosts): Promise<readonly LoadRecord[]> {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-load-'));
   // The hosts have no npm packages, so the program and its libraries must be one file.
@@ -250,7 +250,7 @@ async function startLoad(hosts: Hosts): Promise<readonly LoadRecord[]> {
   await build({ input, platform: 'node', logLevel: 'warn', output: { file, codeSplitting: false } });
   await hosts.copy(file, 'app1', '/root/load.mjs');
   rmSync(folder, { recursive: true });
-  // The test stops the clients earlier.
+  // This is only an upper limit: the test stops the clients earlier.
   const seconds = 900;
   const config: LoadConfig = {
     targets: [{ name: 'app1', host: 'localhost', port: 6432, clients }],

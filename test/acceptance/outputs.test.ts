@@ -54,7 +54,7 @@ before(async () => {
 });
 after(() => cluster.down());
 
-it('if HAProxy starts after its config file was written, pgcm proxy reloads HAProxy. Then HAProxy leads to the primary and to the standbys', async () => {
+it('if HAProxy starts late, pgcm proxy reloads it, and clients reach the primary and the standbys', async () => {
   const file = '/etc/haproxy/haproxy.cfg';
   await soon(
     async () => (await cluster.run('app01', 'grep', '-q', 'server primary 10.77', file)).status === 0,

@@ -4,7 +4,7 @@ import { firstAttempts } from '../support/first-attempts.js';
 
 /**
  * Calls a method of the Pacemaker adapter on this host, for tests. Usage: METHOD [ARGUMENT...]. The argument `-` stands
- * for undefined. `attempts COUNT` is not a method, but gets the first COUNT reports of `follow`.
+ * for undefined. `attempts COUNT` is a special case: it returns the first COUNT cluster states that `follow()` reports.
  *
  * Prints `{value, ms}`. If the call fails, prints `{code, error, ms}`. `ms` is how long the call took.
  */

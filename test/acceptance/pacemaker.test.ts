@@ -27,8 +27,8 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
   let cluster: Cluster;
   before(async () => {
     cluster = await Cluster.up('t-pacemaker', { agent: 'stock' });
-    // Stop supervise, because it withdraws requests to move the primary if no switchover holds the lock. These tests
-    // make such requests without the lock.
+    // These tests ask Pacemaker to move the primary without holding the failover lock. Stop supervise, because it would
+    // withdraw such requests.
     for (const node of cluster.nodes) await cluster.service(node, 'stop', 'pgcm-supervise');
   });
   after(() => cluster.down());
@@ -97,7 +97,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     assert.deepEqual((await call('pg02', 'leftovers')).value, []);
   });
 
-  it('any node can withdraw a request by its id, and the constraints of an administrator stay', async () => {
+  it('any node can withdraw a move request by its id, and the constraints of an administrator stay', async () => {
     const primary = await cluster.primary();
     const ban = '<rsc_location id="cli-ban-x" rsc="msPostgresql" node="pg09" score="-INFINITY"/>';
     await cluster.output('pg01', 'cibadmin', '--create', '--scope', 'constraints', '--xml-text', ban);
@@ -119,7 +119,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     await calm();
   });
 
-  it('reports maintenance mode and a preference of an administrator', async () => {
+  it('reports maintenance mode and a location preference that an administrator has set', async () => {
     await cluster.output('pg01', 'crm_attribute', '--name', 'maintenance-mode', '--update', 'true');
     await eventually(async () => (await kinds()).includes('maintenance'), {
       ...{ every: 100, what: 'the adapter reports maintenance mode' },

@@ -80,7 +80,7 @@ it('removing and purging the package never stops or deletes a database', async (
   assert.equal((await hosts.run(host, left)).stdout, '');
 });
 
-/** A cluster with one member. */
+/** A script that starts a cluster with one member. */
 const startDatabase = `set -e
 mkdir -p /etc/pgcm /etc/systemd/system/pgcm-supervise.service.d
 cat >/etc/pgcm/config.toml <<END

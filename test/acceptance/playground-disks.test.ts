@@ -55,7 +55,7 @@ for (const place of ['/var/lib/postgresql', '/var/lib/etcd', '/var/lib/pgcm', '/
               echo kept >synced; sync synced; echo lost >>synced`);
     assert.equal(await sh(`cat ${place}/unsynced`), 'lost');
     await powerLoss();
-    // The appended text may be included in the size of the file, but not in its content.
+    // The file may have kept its new size, with zero bytes in place of the appended text.
     assert.equal(await sh(`tr -d '\\0' <${place}/synced`), 'kept');
     assert.equal(await sh(`grep -s lost ${place}/unsynced || true`), '');
   });

@@ -16,7 +16,7 @@ export const onlyInFullRun = 'it tests the playground';
 export const needsMachineAlone = 'it compares the processes of the machine before `up` and after `down`';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-playground-test-'));
-// If this test is killed, the test runner removes the playgrounds in its own folder.
+// Prefer the folder of the test runner. The runner removes the playgrounds there even if this test is killed.
 const playgrounds = (process.env['PGCM_PLAYGROUND_DIR'] ??= join(folder, 'state'));
 const environment = { PGCM_PLAYGROUND_DIR: playgrounds };
 const ours = [folder, playgrounds];

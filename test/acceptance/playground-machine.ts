@@ -17,7 +17,7 @@ const moving = [
   /^vm\/stat_refresh$/,
 ];
 
-/** @param ours texts that only the command lines of the tested playgrounds contain */
+/** @param ours strings that identify the processes of the tested playgrounds by their command lines */
 export function lookAtMachine(ours: readonly string[]): Machine {
   const others = processesOfOthers(ours);
   return {

@@ -59,7 +59,7 @@ describe('pgcm failover on a real cluster', () => {
       return status === 0;
     };
 
-    /** Holds the failover lock during `work`. The lock contains no name, like a lock of pgsql-cluster-manager. */
+    /** Holds the failover lock during `work`. As with pgsql-cluster-manager, the lock does not name its holder. */
     const withLock = async (work: () => Promise<void>): Promise<void> => {
       const granted = await cluster.etcdctl('lease', 'grant', '120');
       const [, lease = ''] = /^lease (\w+) granted/.exec(granted) ?? [];

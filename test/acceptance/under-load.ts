@@ -12,7 +12,7 @@ const leadMs = 1_000;
 const clients = 6;
 const { signal } = new AbortController();
 
-/** A test for each cluster manager. The cluster must be healthy. */
+/** Defines a switchover test that works with every cluster manager. The cluster must be healthy. */
 export function primaryMoves(cluster: () => Cluster): void {
   it('moves its primary without an error for any client, and the old primary becomes a standby', async () => {
     const result = await switchUnderLoad(cluster().playground, {
@@ -28,7 +28,7 @@ export function primaryMoves(cluster: () => Cluster): void {
   });
 }
 
-/** A test for each cluster manager that does not fence hosts. The cluster must be healthy. */
+/** Defines a failover test for cluster managers that do not fence hosts. The cluster must be healthy. */
 export function primaryIsReplaced(cluster: () => Cluster, fault: 'power' | 'postgres'): void {
   it(`promotes a standby if the primary is lost (${faults[fault].words}), and no acknowledged write is lost`, async () => {
     const result = await loseUnderLoad(cluster().playground, {

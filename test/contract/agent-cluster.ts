@@ -29,7 +29,7 @@ export class AgentCluster {
     this.members = members;
   }
 
-  /** Starts `pgcm supervise` on each node. PostgreSQL was never started there, and there is no record yet. */
+  /** Starts `pgcm supervise` on each node. PostgreSQL is not started, and etcd does not say yet who may be promoted. */
   static async start(
     names: readonly string[] = ['pg01', 'pg02'],
     settings: Readonly<Record<string, unknown>> = {},

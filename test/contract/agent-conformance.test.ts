@@ -48,7 +48,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     const parser = new XMLParser({ ignoreAttributes: false, attributeNamePrefix: '' });
     const { parameter } = META_DATA.parse(parser.parse(stdout))['resource-agent'].parameters;
     const own = [...readFileSync(AGENT, 'utf8').matchAll(/parameter\('([a-z_]+)'/g)].map(([, name]) => name);
-    // pgcm supervise reads these two.
+    // pgcm supervise reads `rewind` and `rebuild`.
     assert.deepEqual(new Set(parameter.map(({ name }) => name)), new Set([...own, 'rewind', 'rebuild']));
     for (const { name, longdesc } of parameter) assert.ok(longdesc['#text'].length > 10, name);
   });
@@ -67,7 +67,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
   });
 
   it("passes Debian's ocf-tester", { timeout: 400_000 }, async () => {
-    // Like Pacemaker, promote a member only when it has a score. ocf-tester does not wait for this.
+    // Wait for a promotion score first. Pacemaker waits for it before a promotion, but ocf-tester does not.
     await pg01.ok('start');
     await pg01.sends('score', '90');
     await pg01.ok('stop');
@@ -157,7 +157,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     await pg01.ok('stop');
   });
 
-  it('monitor succeeds while PostgreSQL replays WAL, also for longer than probe_timeout', async () => {
+  it('monitor succeeds while PostgreSQL replays WAL, even if this takes longer than probe_timeout', async () => {
     const file = join(pg01.data, 'postgresql.conf');
     const before = readFileSync(file, 'utf8');
     writeFileSync(file, `${before}restore_command = 'sleep 3; false'\n`);
@@ -178,7 +178,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
       pg01.start();
       await pg01.sends('score', '90');
       await pg01.ok('promote');
-      // The title of this session begins like the title of the startup process, which only a standby has.
+      // In `ps`, a session of this role looks like the startup process of a standby. This must not mislead the agent.
       await pg01.ask('CREATE ROLE startup LOGIN');
       client = new Client({ host: pg01.folder, port: 5432, user: 'startup', database: 'postgres' });
       client.on('error', () => undefined);
@@ -203,7 +203,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
         chmodSync(socket, 0o666);
         return server;
       };
-      // The agent waits for 15 s if supervise does not run. This one is frozen for longer.
+      // The agent waits 15 s for a stopped supervise. This fake supervise stays frozen for longer than that.
       const frozen = await listen((connection) => {
         frozen.close();
         void setTimeout(17_000).then(() => connection.destroy());
@@ -217,7 +217,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
       assert.deepEqual(outcome, { status: OCF.success, stdout: '', said });
     });
 
-    it('the agent runs as the user of PostgreSQL, because the data directory can contain anything', async () => {
+    it('the agent runs as the user of PostgreSQL, because root must not trust the data directory', async () => {
       // This action waits for pgcm supervise.
       const start = pg01.run('promote');
       const { uid, gid } = serverIdentity() ?? assert.fail('this test needs root');

@@ -47,8 +47,8 @@ export interface AgentPlace extends Place {
 }
 
 /**
- * A node of a cluster with Pacemaker: its `pgcm supervise`, and its PostgreSQL. The test calls the resource agent, like
- * Pacemaker. Scripts replace the tools of Pacemaker and Corosync.
+ * A node of a cluster with Pacemaker: its `pgcm supervise`, and its PostgreSQL. The test calls the resource agent as
+ * Pacemaker would. Scripts replace the tools of Pacemaker and Corosync.
  */
 export class AgentMember extends NativeMember {
   /** Parameters of the resource for all later calls of the agent. */
@@ -104,7 +104,7 @@ export class AgentMember extends NativeMember {
     writeFileSync(join(this.folder, 'tools', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
-  /** The last value that pgcm has sent to Pacemaker since `forget`. `score`: the promotion score */
+  /** The last value that pgcm has sent to Pacemaker since `forget()` was called. `score` is the promotion score. */
   sent(what: 'score' | 'state' | 'data-status'): string | undefined {
     const name = what === 'score' ? 'master-pgsql' : `pgsql-${what}`;
     const text = readFileSync(join(this.folder, 'calls'), 'utf8');
@@ -203,7 +203,7 @@ export class AgentMember extends NativeMember {
     });
   }
 
-  /** This test process is root, and pgcm looks only for processes of its own user. */
+  /** Finds the processes of PostgreSQL. The inherited method sees only those of the current user, here root. */
   override processes(): Promise<readonly DataProcess[]> {
     const pids = readdirSync('/proc').filter((name) => {
       try {
@@ -216,7 +216,6 @@ export class AgentMember extends NativeMember {
     return Promise.resolve(pids.map((pid) => ({ pid: Number(pid), started: '' })));
   }
 
-  /** Kills the postmaster with SIGKILL. */
   killPostmaster(): void {
     process.kill(this.postmaster, 'SIGKILL');
   }

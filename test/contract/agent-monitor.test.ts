@@ -81,7 +81,7 @@ describe('what Pacemaker learns about the members', () => {
 
   it('monitor fails if PostgreSQL does not answer', async () => {
     const frozen = await pg03.processes();
-    // Some of these processes may just be ending, for example the one of the last check.
+    // Some of these processes may just be ending, for example the backend of the last health check.
     for (const { pid } of frozen) sendSignal(pid, 'SIGSTOP');
     try {
       const { said } = await pg03.becomes(OCF.generic, { probe_timeout: '1' });

@@ -50,7 +50,7 @@ describe('how Pacemaker replaces a primary', () => {
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');
     await pg02.becomes(OCF.notRunning);
-    // Pacemaker would now promote pg01. Here it is so slow that pg02 is back first.
+    // Pacemaker would now promote pg01. This test simulates a slow Pacemaker, so pg02 restarts first.
     await pg02.ok('demote');
     await pg02.sends('score', '80');
     assert.equal(pg01.sent('score'), '90');
@@ -59,7 +59,7 @@ describe('how Pacemaker replaces a primary', () => {
     await cluster.native.isComplete();
   });
 
-  it('if no other member was promoted, the old primary can be promoted again while it comes back', async () => {
+  it('if no other member was promoted, the old primary can be promoted again while it restarts', async () => {
     await pg01.ok('demote');
     await pg01.ok('promote');
     assert.deepEqual(await primary(), ['pg01', 5]);

@@ -9,7 +9,7 @@ export const onlyInFullRun = 'the contract tests `server-*` already check how pg
 const MORE = `SELECT count(pg_logical_emit_message(false, 'pgcm', repeat('x', 9000))) FROM generate_series(1, 20)`;
 
 /** The parameters `rewind` and `rebuild` of the resource decide how pgcm may repair the data of a member. */
-describe('how a member comes back that cannot stream from the primary', () => {
+describe('how pgcm repairs a member that cannot stream from the primary', () => {
   let cluster: AgentCluster | undefined;
   let pg01: AgentMember;
   let pg02: AgentMember;
@@ -24,7 +24,7 @@ describe('how a member comes back that cannot stream from the primary', () => {
 
   /** Makes pg02 the primary. pg01 has WAL that pg02 never had, and is down. */
   const diverge = async (): Promise<void> => {
-    // Otherwise pgcm would remove pg02 from the record of who may be promoted.
+    // Stop supervise on pg01 first. Otherwise it would remove pg02 from the members that may be promoted.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);
@@ -40,14 +40,14 @@ describe('how a member comes back that cannot stream from the primary', () => {
       (error: unknown) => assert.fail(`${String(error)}\n${member.lastLines()}`),
     );
 
-  /** Calls the agent with these parameters until it says what an administrator can do. */
+  /** Calls the agent with these parameters and waits until the log tells the administrator what to do. */
   const explains = async (member: AgentMember, parameters: Parameters): Promise<void> => {
     member.parameters = parameters;
     await member.run('monitor');
     await member.logs(/To let pgcm copy .* --resource pgsql --set-parameter rebuild --parameter-value yes/);
   };
 
-  it('it is rewound, also if etcd did not answer when it was started', async () => {
+  it('the member is rewound, even if it started while etcd was down', async () => {
     await diverge();
     await cluster?.native.etcd.killAll();
     await pg01.stop();
@@ -59,7 +59,7 @@ describe('how a member comes back that cannot stream from the primary', () => {
     await pg01.logs(/pg_rewind has repaired/);
   });
 
-  it('with rewind=no and rebuild=no, it stays as it is, and the log has the command to run', async () => {
+  it('with rewind=no and rebuild=no, the member is not repaired, and the log shows the command to run', async () => {
     await diverge();
     await pg01.ok('start', { rewind: 'no' });
     await explains(pg01, { rewind: 'no' });
@@ -69,7 +69,7 @@ describe('how a member comes back that cannot stream from the primary', () => {
     await streams(pg01);
   });
 
-  it('if the primary has removed the WAL that it needs, it is copied only with rebuild=yes', async () => {
+  it('if a standby needs WAL that the primary has removed, the standby is rebuilt only with rebuild=yes', async () => {
     await pg02.ok('stop');
     await pg01.ask(`SELECT pg_drop_replication_slot('pg02')`);
     for (let files = 0; files < 3; files += 1) {
@@ -79,7 +79,7 @@ describe('how a member comes back that cannot stream from the primary', () => {
     }
     await pg02.ok('start');
     await explains(pg02, {});
-    // Readers can still use it.
+    // The standby still answers read-only queries.
     assert.equal(await pg02.role(), 'standby');
     pg02.parameters = { rebuild: 'yes' };
     await pg02.run('monitor');

@@ -39,7 +39,7 @@ describe('how the agent stops PostgreSQL', () => {
     await pg01.becomes(OCF.notRunning);
   });
 
-  it('stop ends a start that still runs in the background after a demotion', async () => {
+  it('the stop action cancels the background restart that follows a demotion', async () => {
     await pg01.ok('demote');
     await pg01.ok('stop');
     await stays(async () => (await pg01.processes()).length === 0, 4_000);

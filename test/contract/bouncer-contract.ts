@@ -58,7 +58,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       );
     });
 
-    it('`hold` pauses new statements immediately, even if a transaction is open', async () => {
+    it('`hold` makes new statements wait immediately, even if a transaction is open', async () => {
       const transaction = await bench.openTransaction();
       await bouncer.hold(['app'], soon());
       const isPaused = async (): Promise<boolean> =>

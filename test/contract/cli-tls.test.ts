@@ -166,7 +166,7 @@ describe('the options for TLS and api-insecure', () => {
       const { code, details } = await call(rpc, request);
       assert.equal(code, grpc.status.ABORTED, `${rpc} must be refused without the lock: ${details}`);
     }
-    // The failover command of pgsql-cluster-manager writes no name into its lock.
+    // The failover command of pgsql-cluster-manager takes the lock without naming the holder.
     await etcd.etcdctl(['put', '/master/694d8d3a5f2c1a07', '']);
     // PgBouncer and Pacemaker are not running. The test only checks that supervise tries to reach them.
     for (const [rpc, request, asked] of [

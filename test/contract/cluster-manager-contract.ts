@@ -6,7 +6,7 @@ import { eventually } from '../support/eventually.js';
 
 /** The cluster manager on one host. */
 export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
-  /** Gives each hint to the cluster manager once, and returns the first `count` reports of `follow`. */
+  /** Calls `hint()` once with each possible value. Returns the first `count` reports of `follow()`. */
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
 
@@ -61,7 +61,7 @@ export function clusterManagerContract(
   });
 
   if (requests === 'withdrawn') {
-    it('contract: every host can withdraw a request for a switchover by the id of the switchover', async () => {
+    it('contract: every host can withdraw a switchover request by its id', async () => {
       const { primary, others, on } = await cluster();
       const [here, there] = [on(primary), on(others[0] ?? primary)];
       // The target already is the primary, so nothing moves.

@@ -1,6 +1,6 @@
 /**
- * A program that follows the address of the primary, takes the failover lock, and then closes its etcd client. After
- * that, the program must end by itself. It prints its steps, so that a failed test can show them.
+ * A program that watches the address of the primary in etcd, takes the failover lock, and then closes its etcd client.
+ * After that, the program must end by itself. It prints its steps, so that a failed test can show them.
  *
  * Usage: node etcd-client-process.js ENDPOINT...
  */

@@ -27,7 +27,7 @@ function topologiesOf(etcd: Etcd, log = new FakeLog()): EtcdTopologyStore {
 }
 
 /**
- * The topology: the primary, its timeline and all members, as published in etcd. The history: a report for each
+ * The topology in etcd lists the primary, its timeline and all members. The history contains a report for each
  * switchover. docs/records.md describes both.
  */
 describe('topology and history in etcd', () => {
@@ -60,7 +60,7 @@ describe('topology and history in etcd', () => {
       const outcome = await old.publish(topologyOf('pg03'), { address, expected: 0n }, forever);
       assert.ok(outcome.kind === 'refused');
       assert.equal((await old.read(forever))?.timeline, 2);
-      // The first writer may replace this topology if its own topology is not older.
+      // The writer `old` now publishes a topology with the current timeline, so its write succeeds.
       const lost = topologyOf('pg02', {
         timeline: 2,
         primary: { state: 'lost', name: 'pg02', since: '2026-01-01T00:00:00Z' },
@@ -83,7 +83,7 @@ describe('topology and history in etcd', () => {
       await relay.close();
     });
 
-    it('is logged if it is invalid. Followers then see no topology, and a writer can replace it', async () => {
+    it('an invalid topology is logged, counts as missing for watchers, and can be overwritten', async () => {
       const etcd = connect(servers);
       const log = new FakeLog();
       await etcd.put(KEY, '{"timeline":"x"}', forever);
@@ -105,7 +105,7 @@ describe('topology and history in etcd', () => {
   describe('the history', () => {
     historyContract(() => Promise.resolve(new EtcdHistoryStore(connect(servers))));
 
-    it('`since` without a revision returns the newest report. With a revision, it returns the reports after this revision', async () => {
+    it('`since()` returns the reports after a revision, or the newest report if no revision is given', async () => {
       const history = new EtcdHistoryStore(connect(servers));
       const empty = await history.since(undefined, forever);
       assert.deepEqual(empty.reports, []);
@@ -118,8 +118,8 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await idsSince(revision), []);
       await history.add(reportOf('S3'), forever);
       assert.deepEqual(await idsSince(revision), ['S3']);
-      // The given revision is higher than the current revision of etcd. So etcd was restored from a backup, and `since`
-      // returns the newest report.
+      // The given revision is higher than the current revision of etcd. This happens after a restore from a backup.
+      // `since()` then returns the newest report.
       assert.deepEqual(await idsSince(revision + 1_000n), ['S3']);
     });
 

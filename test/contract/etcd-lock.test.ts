@@ -74,7 +74,7 @@ describe('the failover lock', () => {
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  it("works like the mutex of etcd's clients: the key ends with the lease id in hexadecimal. The value names the holder", async () => {
+  it("has a key that ends with the lease id, like etcd's own mutex, and a value that names the holder", async () => {
     const held = await lockOf().acquire(holder, forever);
     const [key, ...others] = await contenders();
     assert.deepEqual(others, []);
@@ -211,7 +211,7 @@ describe('the failover lock', () => {
     await relay.close();
   });
 
-  it('counts as lost before its lease can end, if etcd is down', async () => {
+  it('if etcd is down, the holder treats the lock as lost before the lease can expire', async () => {
     const held = await lockOf({ ttl: SHORT }).acquire(holder, forever);
     const start = performance.now();
     await servers.killAll();
@@ -239,7 +239,7 @@ describe('the failover lock', () => {
     await held.release(forever);
   });
 
-  it('a process that waits joins the queue again if its key is deleted', async () => {
+  it('a waiting process joins the queue again if its key is deleted', async () => {
     const first = await lockOf().acquire(holder, forever);
     let got: HeldLock | undefined;
     const waiting = lockOf({ ttl: SHORT })

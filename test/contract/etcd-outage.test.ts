@@ -35,7 +35,7 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('a member without a majority does not count as an answer of etcd, also when pgcm wants to move the leadership', async () => {
+  it('if pgcm tries to move the etcd leader, a reply without quorum does not count as contact with etcd', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -70,7 +70,7 @@ describe('the etcd client when members fail', () => {
       etcd.close();
     });
 
-    it(`the client knows whether a write succeeded, even if it has not noticed yet that its current member is ${what}`, async () => {
+    it(`a write succeeds even if the client has not noticed yet that its current member is ${what}`, async () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
       // Wait until the last answer of the member is too old to prove that the member still works.
@@ -282,7 +282,7 @@ describe('the etcd client when members fail', () => {
     }
   });
 
-  it('if the answer to a write is lost, and the write must not be repeated, the error says that its result is unknown', async () => {
+  it('if a write gets no answer and is not safe to retry, the error says that the result is unknown', async () => {
     const relay = await Relay.to(preferred().url);
     const etcd = connect({ endpoints: [relay.url] }, { timeout: 2_000 });
     await etcd.put('/master', a, forever);

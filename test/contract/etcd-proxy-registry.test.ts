@@ -104,7 +104,7 @@ describe('proxies in etcd', () => {
     assert.equal(log.of(events.etcdRegistrationError).length, 0);
   });
 
-  it('with the same name log a conflict, and wait before they overwrite the state of each other', async () => {
+  it('log a conflict if two of them have the same name, and wait before they overwrite each other', async () => {
     const log = new FakeLog();
     const etcd = connect(servers);
     register(etcd, { log }).set(proxyOf('app01', { instance: 'one' }));

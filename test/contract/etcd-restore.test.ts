@@ -91,7 +91,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name } };
   };
 
-  it('the proxy keeps the route that is newer than the backup, supervise publishes this route again, and the proxy receives the next change', async () => {
+  it('the proxy ignores the outdated route, supervise corrects it, and later changes reach the proxy', async () => {
     const manager = new FakeManager();
     manager.local = 'pg03';
     startSupervise(manager);
@@ -133,7 +133,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch is refused if it would begin after the next revision, because it would miss changes', async () => {
+  it('a watch cannot start beyond the next revision of etcd, because it would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);
@@ -222,7 +222,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await servers.etcdctl(['put', keys.entitlement, 'new']);
     await eventually(() => (readings.at(-1)?.revision ?? 0n) > (old?.revision ?? 0n));
     await servers.restore(backup);
-    // Readers ignore a record whose revision is lower than the revision of their last record. So the store must first
+    // Readers ignore a record if they have already seen a higher revision. So the store must first
     // report that there is no record.
     await eventually(
       () => readings.at(-2)?.kind === 'missing' && readings.at(-1)?.revision === old?.revision,

@@ -126,7 +126,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('can be followed even if etcd has compacted the history that a watch would need', async () => {
+  it('can be watched even if etcd has compacted the history that a watch would need', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     await etcd.put('/master', first, forever);

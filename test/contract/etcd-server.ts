@@ -114,7 +114,6 @@ export class EtcdServers {
     return (await running).stdout;
   }
 
-  /** The leader. */
   async leader(): Promise<EtcdMember> {
     const status = JSON.parse(await this.etcdctl(['endpoint', 'status', '-w', 'json'])) as {
       Endpoint: string;
@@ -267,7 +266,7 @@ function memberArguments(
   ];
 }
 
-/** The processes of running members. Kill them when the test process ends, even if a test has failed. */
+/** The processes of running members. They are killed when the test process ends, even if a test has failed. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');

@@ -90,7 +90,7 @@ describe('access to the failover API', () => {
     const signed = async (served: Served, name: string, extensions = clientOnly): Promise<NodeApi> =>
       client(served, { tls: await open(await ca.sign(name, extensions)) });
 
-    it('allows callers whose certificate has a common name, an alternative name or an address from api-operators', async () => {
+    it('allows a caller if api-operators lists a name or an address from its certificate', async () => {
       const served = await startTls(['dba01', 'dba02.example.com', '10.0.0.7'], []);
       const san = (names: string): string => `${clientOnly}\nsubjectAltName=${names}`;
       for (const api of [
@@ -104,7 +104,7 @@ describe('access to the failover API', () => {
       for (const [name, names] of [
         ['app01', 'DNS:app01'],
         ['dba', 'DNS:*.example.com'],
-        // The text of this alternative name tries to add a second alternative name.
+        // An injection attempt: this URI contains text that looks like an allowed DNS name.
         ['app02', '@names\n[names]\nURI.1=http://x/, DNS:dba02.example.com, DNS:y'],
       ] as const) {
         const api = await signed(served, name, san(names));

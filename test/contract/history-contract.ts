@@ -14,7 +14,6 @@ export function historyContract(make: () => Promise<HistoryStore>): void {
 
   it('lists the newest reports first, even if the clock went backwards, and keeps the last 100 reports', async () => {
     const history = await make();
-    // The wall clock goes backwards between the reports.
     const dateOf = (i: number): string => new Date(Date.UTC(2026, 0, 1) - i * 60_000).toISOString();
     for (let i = 0; i < 103; i += 1) {
       await history.add(reportOf(`S${i}`, { startedAt: dateOf(i) }), forever);

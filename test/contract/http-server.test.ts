@@ -231,7 +231,7 @@ describe('the HTTP server of a daemon', () => {
     assert.equal(reads, 4);
   });
 
-  it('answers health checks, however many idle connections there are', async () => {
+  it('answers health checks even with hundreds of idle connections', async () => {
     const keptAlive = connect(port, '127.0.0.1');
     sockets.push(keptAlive);
     const closed = new Set<Socket>();

@@ -98,7 +98,7 @@ describe('docker/init.py as PID 1', () => {
     assert.deepEqual(host.lines('order'), ['early', 'late']);
   });
 
-  it('after a service has ended, kills the rest of its process group and its companions, but no other processes', async () => {
+  it('when a service ends, kills its process group and the programs in `companions`, but nothing else', async () => {
     // Three processes still run after the service has ended: one in its process group, one in its own session like a
     // daemon, and one whose program is in the key `companions`.
     const script = `

@@ -128,7 +128,7 @@ describe('the join service, with a real etcd', () => {
     );
   });
 
-  it('an application host may follow the primary, but cannot change its address. Later it can renew its certificate', async () => {
+  it('an application host has read-only access to the primary address, and can renew its certificate', async () => {
     const token = await newToken('app');
     await refused(joinAs('app1', token, database), /only for application hosts/);
     const ca = await findAuthority(host, token, forever);
@@ -158,7 +158,7 @@ describe('the join service, with a real etcd', () => {
     );
   });
 
-  it('renews no certificate for a host that shows none, or that shows one of another cluster', async () => {
+  it('renews a certificate only if the host presents a certificate of this cluster', async () => {
     const renewal = { publicKey: publicKeyOf(newKey()) };
     const ca = authority.cert;
     await refused(ask({ host, path: '/renew' }, renewal, renewAnswer, { ca }, forever), /does not belong/);
@@ -198,7 +198,7 @@ describe('the join service, with a real etcd', () => {
     assert.deepEqual(received, []);
   });
 
-  it('a member of etcd can be removed again, because the answer to the first request may be lost', async () => {
+  it('removing an etcd member twice succeeds, because the answer to the first request may be lost', async () => {
     const members = new EtcdAdmin(admin);
     await members.addLearner('https://127.78.0.3:2380', forever);
     const added = (await members.members(forever)).find(({ isLearner }) => isLearner) ?? assert.fail();

@@ -12,7 +12,7 @@ export interface LockSetup {
   readonly lock: FailoverLock;
   readonly view: LockView;
   readonly mandates: MandateCheck;
-  /** Takes the lock like pgsql-cluster-manager: without a name. @returns a function that releases the lock */
+  /** Takes the lock anonymously, as pgsql-cluster-manager does. @returns a function that releases the lock */
   readonly original: () => Promise<() => Promise<void>>;
   /** Creates the lock of a holder that has died. */
   readonly dead: (holder: LockHolder) => Promise<void>;
@@ -20,8 +20,8 @@ export interface LockSetup {
 
 /**
  * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` returns a free lock. A mandate names
- * the switchover that sends a request, and its lock. The switchovers of pgsql-cluster-manager send no mandate, and have
- * no name.
+ * the switchover that sends a request, and its lock. The switchovers of pgsql-cluster-manager are anonymous: they send
+ * no mandate, and their lock names no holder.
  */
 export function lockViewContract(make: () => Promise<LockSetup>): void {
   it('shows the holder only while the lock is held', async () => {
@@ -66,7 +66,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await end();
   });
 
-  it('a switchover without a name is allowed only while a holder without a name has the lock', async () => {
+  it('an anonymous switchover is allowed only while the holder of the lock is anonymous, too', async () => {
     const { lock, mandates, original } = await make();
     await assert.rejects(mandates.verify('unnamed-run', forever), isLost);
     const held = await lock.acquire(holder, forever);

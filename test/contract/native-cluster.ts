@@ -78,7 +78,7 @@ export class NativeCluster {
     return this.members.filter((one) => one.name !== name);
   }
 
-  /** Waits until a member accepts writes. Ignores the member `not`, for example the old primary. */
+  /** Waits until a member accepts writes. @param not a member to ignore, for example the old primary */
   async primary(not?: NativeMember): Promise<NativeMember> {
     let found: NativeMember | undefined;
     await this.#waits('a member is the primary', async () => {
@@ -98,7 +98,8 @@ export class NativeCluster {
       if (roles.filter((role) => role === 'primary').length !== 1) return false;
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
-      // A pgcm that has just started may promote the old primary again, because it does not know the others yet.
+      // Wait until every member has written its report to etcd. Before that, a newly started pgcm does not know the
+      // other members, and may promote the old primary again.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());

@@ -27,7 +27,7 @@ export interface Place {
   readonly name: string;
   readonly address: string;
   readonly etcd: readonly string[];
-  /** More options of pgcm. They override the others. */
+  /** More options of pgcm. They override the defaults of this class. */
   readonly settings?: Readonly<Record<string, unknown>>;
 }
 
@@ -148,8 +148,7 @@ exec ${BINARIES}/postgres "$@"
   }
 
   /**
-   * Creates and starts a PostgreSQL like an administrator who does not use pgcm yet. @param settings more lines for
-   * postgresql.conf
+   * Creates and starts a PostgreSQL without pgcm. @param settings more lines for postgresql.conf
    */
   async startForeign(settings: string): Promise<void> {
     const { data, folder } = this;
@@ -199,7 +198,7 @@ exec ${BINARIES}/postgres "$@"
       .join('\n');
   }
 
-  /** The process number of the postmaster. 0: PostgreSQL does not run. */
+  /** The process ID in postmaster.pid, or 0 if this file is missing. */
   get postmaster(): number {
     try {
       return Number.parseInt(readFileSync(join(this.data, 'postmaster.pid'), 'utf8'), 10);

@@ -35,7 +35,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby leaves a primary alone that answers through etcd, and replaces this primary when it dies', async () => {
+  it('the standby waits while the primary answers through etcd, and takes over when the primary dies', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

@@ -150,7 +150,7 @@ describe('a native cluster', () => {
     await cluster.isComplete();
   });
 
-  it('without the record in etcd, nothing is promoted until an administrator chooses a member with pgcm adopt', async () => {
+  it('if etcd loses the record of who may be promoted, promotions wait for pgcm adopt', async () => {
     const old = await cluster.primary();
     const client = await startWriter(old);
     await client.writes();

@@ -78,7 +78,7 @@ before(async () => {
 // daemons that pacemakerd has started end together with the test environment.
 after(() => servers.forEach((server) => server.kill('SIGKILL')));
 
-it('the role from docs/security.md gives supervise the rights that the document describes, but it cannot create resources', async () => {
+it('the role from docs/security.md has the documented rights, and cannot create resources', async () => {
   const node = hostname();
   const move = `<rsc_location id="pgcm-x" rsc="msPostgresql" role="Promoted" node="${node}" score="INFINITY"/>`;
   await asPgcm('cibadmin', '--create', '--scope', 'constraints', '--xml-text', move);
@@ -98,7 +98,7 @@ it('the role from docs/security.md gives supervise the rights that the document 
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));
-  // docs/security.md warns of this. If Pacemaker accepts the score one day, remove the warning.
+  // Pacemaker 3 refuses the score, as docs/security.md warns. Remove that warning if a later version accepts it.
   const isRefused = (): boolean =>
     readFileSync('/var/log/pacemaker/pacemaker.log', 'utf8').includes('Could not write master-other');
   const [, major] = /^Pacemaker (\d+)/.exec(await run('pacemakerd', '--version')) ?? [];

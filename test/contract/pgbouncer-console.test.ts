@@ -170,7 +170,8 @@ describe("PgBouncer's console", () => {
     await eventually(async () => ((await pool())?.longestWait ?? 0) > 300);
     const seen = await pool();
     assert.ok(seen?.clientsWaiting === 1);
-    // PgBouncer updates its clock only once in each turn of its main loop. So the reported wait may be a bit too long.
+    // PgBouncer updates its clock only once in each iteration of its main loop. So the reported wait may be a bit too
+    // long.
     assert.ok(seen.longestWait <= performance.now() - begun + 50, String(seen.longestWait));
     await bouncer.resume(soon());
     await waiting;

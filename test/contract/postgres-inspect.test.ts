@@ -54,7 +54,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
            GRANT pg_checkpoint TO checkpoints;
          END IF;
        END $$`,
-      // What else the role pgcm from docs/manual.md may do, and two roles that can only log in.
+      // The role pgcm gets the other rights from docs/manual.md. The roles plain and app can only log in.
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',
       'CREATE ROLE app LOGIN',

@@ -35,7 +35,7 @@ export async function startPostgres({
 }: {
   addresses?: readonly string[];
   settings?: Readonly<Record<string, string>>;
-  /** A primary. If set, the new server starts from a base backup of this primary, and becomes its standby. */
+  /** If set, the new server starts from a base backup of this primary, and becomes its standby. */
   standbyOf?: PostgresServer;
 } = {}): Promise<PostgresServer> {
   const folder = serverFolder('pg');
@@ -106,8 +106,8 @@ export async function startPostgres({
 let empty: string | undefined;
 
 /**
- * A data directory that initdb has created. A copy takes a tenth of the time. So all primaries of a test file have the
- * same system identifier.
+ * Runs initdb once, and returns its data directory. Each new primary copies this directory, which is ten times faster
+ * than initdb. As a result, all primaries of a test file have the same system identifier.
  */
 function emptyData(): string {
   if (empty !== undefined) return empty;

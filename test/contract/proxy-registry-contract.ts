@@ -21,7 +21,7 @@ export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): 
     assert.equal(await registry.forget('app01', forever), false);
   });
 
-  it('lists a proxy with its latest state until the proxy ends, and remembers the proxy until `forget`', async () => {
+  it('lists a proxy with its latest state while it runs, and remembers it until forget() is called', async () => {
     const { registry, registrationOf } = await make();
     const ids = async (): Promise<readonly string[]> =>
       (await registry.list(forever)).proxies.map(({ id }) => id);
@@ -59,7 +59,7 @@ export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): 
     assert.deepEqual(await ids(), []);
   });
 
-  it('`follow` reports the list immediately, and again after each change', async () => {
+  it('follow() reports the list immediately, and again after each change', async () => {
     const { registry, registrationOf } = await make();
     const seen: ProxyListing[] = [];
     const stop = new AbortController();

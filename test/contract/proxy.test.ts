@@ -57,7 +57,7 @@ describe('the proxy with a real PgBouncer', () => {
   after(() => postgres.stop());
 
   beforeEach(async () => {
-    // While no route is known, the file has no databases.
+    // Until the proxy knows the address of the primary, pgbouncer.ini has no databases.
     server = await startPgBouncer({ databases: '' });
     templateFile = join(server.folder, 'template');
     writeTemplate();

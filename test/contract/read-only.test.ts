@@ -110,7 +110,7 @@ describe('a read-only database of a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('leads only to standbys that are up. If a standby goes down or comes back, open transactions continue', async () => {
+  it('points only to standbys that are up. If a standby goes down or comes back, open transactions continue', async () => {
     const [writer, reader] = await Promise.all([server.connect('app'), server.connect('app_ro')]);
     await writer.query('BEGIN');
     await reader.query('BEGIN');
@@ -127,7 +127,7 @@ describe('a read-only database of a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('is removed if no standby is healthy. With the fallback "primary", it leads to the primary instead, and can be paused', async () => {
+  it('is removed if no standby is healthy. With the fallback "primary", it points to the primary instead, and can be paused', async () => {
     views.topology = cluster('pg01', 'pg02', 'pg03');
     await eventually(() => entry() === undefined);
     await eventually(

@@ -30,12 +30,12 @@ export class Relay {
     }
   }
 
-  /** After `text` has passed, the connection that carried this text returns no more answers. */
+  /** As soon as a client sends `text`, the relay stops forwarding answers to this client. */
   swallowAnswersAfter(text: string): void {
     this.#onText = { text, act: (_client, target) => target.pause() };
   }
 
-  /** After `text` has passed, resets the connection that carried this text. */
+  /** As soon as a client sends `text`, the relay resets the connection of this client. */
   cutAfter(text: string): void {
     this.#onText = { text, act: (client) => client.resetAndDestroy() };
   }

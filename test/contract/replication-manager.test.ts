@@ -310,7 +310,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(log.of(events.entitlementError), []);
   });
 
-  it('ends another session that does not release the lock for changes of synchronous_standby_names', async () => {
+  it('terminates another session that keeps the advisory lock for synchronous_standby_names', async () => {
     const predecessor = await primary.connect();
     cleanups.push(() => predecessor.end());
     await predecessor.query('SELECT pg_advisory_lock(1885823853)');

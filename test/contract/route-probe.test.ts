@@ -90,7 +90,7 @@ describe('the probe of the primary', () => {
     ['the role in the database', 'ROLE postgres IN DATABASE postgres', 'database user'],
     ['the database', 'DATABASE postgres', 'database'],
   ] as const) {
-    it(`if a setting of ${whose} makes the probe read-only, reports a problem, but not that the primary is lost`, async () => {
+    it(`if a setting of ${whose} makes the probe read-only, the primary does not count as lost`, async () => {
       const client = await primary.connect();
       const { port } = primary;
       const probe = new PostgresRouteProbe({
@@ -215,7 +215,7 @@ describe('the probe of the primary', () => {
     // takesWrites opens a connection of its own.
     assert.equal(await probe.takesWrites(address, soon()), true);
     await eventually(async () => (await backends()).length === 1, {
-      what: 'only the kept connection is left',
+      what: 'only the persistent connection is left',
     });
     admin.on('error', () => undefined);
     await server.end('SIGQUIT');
@@ -240,7 +240,7 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('uses a shorter time limit for a server that has just ended the kept connection', async () => {
+  it('uses a shorter time limit right after the server has closed the persistent connection', async () => {
     const relay = await Relay.to(primary.port);
     const probe = new PostgresRouteProbe({
       ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },
@@ -278,7 +278,7 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('if the login of the probe is refused, the probe reports this problem, but also that the server accepts clients', async () => {
+  it('if its login is refused, the probe reports why, but the server still counts as accepting clients', async () => {
     const client = await primary.connect();
     await client.query('CREATE ROLE locked NOLOGIN');
     await client.end();

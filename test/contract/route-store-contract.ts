@@ -34,7 +34,7 @@ export function routeStoreContract(
     assert.deepEqual(await routes.publish(first, one.revision, forever), { kind: 'changed' });
   });
 
-  it('`follow` reports the current state immediately, and then each change, including a removal', async () => {
+  it('follow() reports the current state immediately, and then each change, including a removal', async () => {
     const { routes, remove } = await make();
     const seen: RouteReading[] = [];
     const stop = new AbortController();
@@ -56,7 +56,7 @@ export function routeStoreContract(
     await stays(() => seen.length === 3, 50);
   });
 
-  it('`follow` reports nothing if its signal has already aborted', async () => {
+  it('follow() reports nothing if its signal has already aborted', async () => {
     const { routes } = await make();
     await routes.follow(() => assert.fail('nothing must be reported'), AbortSignal.abort());
   });

@@ -26,7 +26,7 @@ describe('whether a standby can stream from the primary', () => {
   });
   afterEach(() => Promise.all([old.remove(), next.remove()]));
 
-  /** Expects that the standby can never stream from the primary, unless the data of the standby is repaired. */
+  /** Asserts that the standby needs a rewind or a new copy before it can stream from the primary. */
   const differs = (comparison: Comparison, why: RegExp): void => {
     assert.ok(comparison.kind === 'differs', JSON.stringify(comparison));
     assert.match(comparison.why, why);

@@ -47,7 +47,7 @@ describe('copying the data of the primary', () => {
   const copyData = (signal = never, onProgress: (progress: CopyProgress) => void = () => undefined) =>
     copy(member.options, primary.upstream, onProgress, signal);
 
-  /** The options of the member, with a shell script as pg_basebackup. */
+  /** Returns options for the member in which this shell script replaces pg_basebackup. */
   const withBackupProgram = (script: string): Member['options'] => {
     const binDir = join(member.folder, 'programs');
     mkdirSync(binDir);
@@ -76,7 +76,7 @@ describe('copying the data of the primary', () => {
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
   });
 
-  it('the old data stays until the copy is complete. Even then, the member keeps its own configuration', async () => {
+  it('the old data stays until the copy is complete. The member keeps its own configuration afterwards', async () => {
     await copyData();
     member.configure('work_mem = 5MB');
     const file = join(member.options.dataDirectory, 'from-before');

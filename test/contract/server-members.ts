@@ -37,8 +37,8 @@ export class Members {
   }
 
   /**
-   * Makes the folder with the programs of PostgreSQL that pgcm uses in these tests. PostgreSQL normally continues when
-   * pgcm ends. Here, `postgres` is a script that lets the kernel kill PostgreSQL when the test process ends.
+   * Creates a folder with the PostgreSQL binaries for these tests. PostgreSQL normally continues when pgcm ends. Here,
+   * `postgres` is a script that lets the kernel kill PostgreSQL when the test process ends.
    */
   #makePrograms(): void {
     mkdirSync(this.#programs);
@@ -81,7 +81,7 @@ export class Members {
     await eventually(async () => (await member.ask('SHOW synchronous_standby_names')) === '');
   }
 
-  /** Lets another process start PostgreSQL and then kill itself. @returns the pid of the killed process */
+  /** Starts PostgreSQL from another process, which then kills itself. @returns the pid of the killed process */
   startFromAnotherProcess({ options }: Member): number {
     const module = new URL('../../src/postgres/server/server.js', import.meta.url).href;
     const program = `

@@ -32,7 +32,7 @@ export function serverIdentity(): Identity | undefined {
 
 /**
  * From now on, this test process runs as the user of PostgreSQL, like pgcm on a database host. Call this before the first
- * test. Each test file has its own process, so other files stay root.
+ * test. Each test file has its own process, so the other test files still run as root.
  */
 export function becomeServerUser(): void {
   const identity = serverIdentity();
@@ -40,7 +40,7 @@ export function becomeServerUser(): void {
   process.setgroups?.([identity.gid]);
   process.setgid?.(identity.gid);
   process.setuid?.(identity.uid);
-  // PostgreSQL's programs look for passwords and certificates in the home folder. The one of root is not readable.
+  // PostgreSQL's programs look for passwords and certificates in the home folder. They cannot read root's home folder.
   process.env['HOME'] = tmpdir();
 }
 

@@ -49,7 +49,7 @@ describe('promoting the local PostgreSQL', () => {
     return two;
   };
 
-  it('the new primary writes the given timeline, and acknowledges no commit until the barrier is removed', async () => {
+  it('the new primary uses the given timeline, and commits wait until synchronous_standby_names is reset', async () => {
     const position = await one.server.promote(7, never);
     const flushed = `SELECT pg_current_wal_flush_lsn() >= '${formatPosition(position)}'`;
     assert.equal(await one.member.ask(flushed), true);

@@ -74,7 +74,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
   });
 
   /**
-   * Lets the new primary remove the WAL in which the histories of the two members part.
+   * Makes the new primary remove the WAL file in which the timelines of the two members diverge.
    * @returns a folder with copies of the removed files
    */
   async function removeOldWal(): Promise<string> {
@@ -101,7 +101,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     assert.equal(await unfinishedWork(old.options), 'rewind');
   });
 
-  it('a rewind also succeeds if this WAL is in an archive', async () => {
+  it('a rewind succeeds if the WAL that the new primary has removed is still in an archive', async () => {
     const archive = await removeOldWal();
     old.configure(`restore_command = 'cp ${archive}/%f %p'`);
     await rewind(old.options, next.upstream, never);
@@ -118,8 +118,8 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 });
 
 /**
- * Whether pg_rewind has begun to change the data. pg_rewind also replaces postgresql.conf with the file of the new
- * primary, which does not contain the path of this member's folder.
+ * Whether pg_rewind has begun to change the data. pg_rewind overwrites postgresql.conf with the file of the new
+ * primary. After that, the file no longer contains the path of this member's folder.
  */
 function isChanged({ options, folder }: Member): boolean {
   return !readFileSync(join(options.dataDirectory, 'postgresql.conf'), 'utf8').includes(folder);

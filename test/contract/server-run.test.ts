@@ -143,7 +143,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.doesNotMatch(readFileSync(`/proc/${pid}/environ`, 'utf8'), /NOTIFY_SOCKET/);
   });
 
-  it('a postmaster.pid with the number of another process does not prevent the start', async () => {
+  it('a postmaster.pid with the PID of an unrelated process does not prevent the start', async () => {
     writeFileSync(join(member.options.dataDirectory, 'postmaster.pid'), `${process.pid}\n`);
     assert.equal((await server.look(never)).kind, 'stopped');
     await server.start(undefined, never);

@@ -60,7 +60,7 @@ describe('the replication slots of a member', () => {
     );
   });
 
-  it('settings with which commits can be lost, or with which slots can fill the disk, are found', async () => {
+  it('pgcm finds settings that can lose commits or let slots fill the disk', async () => {
     await primary.ask(`ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'`);
     await primary.ask('ALTER ROLE replicator SET synchronous_commit = remote_apply');
     await primary.ask('SELECT pg_reload_conf()');

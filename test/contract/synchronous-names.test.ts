@@ -8,7 +8,7 @@ import { BINARIES } from './binaries.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { serverFolder, serverIdentity, ServerProcess } from './server-process.js';
 
-/** For PostgreSQL, `pg_receivewal --synchronous` looks like a standby. */
+/** To the primary, `pg_receivewal --synchronous` looks like a standby. */
 const receiver = `${BINARIES}/pg_receivewal`;
 
 /** docs/decisions/0014 and test/model/synchronous.ts rely on this behaviour of PostgreSQL. */

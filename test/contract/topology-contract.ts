@@ -48,7 +48,7 @@ export function topologyContract(make: () => Promise<TopologySetup>): void {
     assert.equal(next.kind, 'published');
   });
 
-  it('refuses an older topology, and a second primary for the published timeline, until the published topology is removed', async () => {
+  it('while a topology is published, refuses an older timeline, or another primary on the same timeline', async () => {
     const { topologies, routes, remove } = await make();
     await topologies.publish(later, undefined, forever);
     const change = { address: first, expected: 0n };
@@ -67,7 +67,7 @@ export function topologyContract(make: () => Promise<TopologySetup>): void {
     assert.equal((await topologies.publish(topologyOf(), change, forever)).kind, 'published');
   });
 
-  it('`follow` reports the topology immediately, and then each change', async () => {
+  it('follow() reports the topology immediately, and then each change', async () => {
     const { topologies, remove } = await make();
     const seen: (PublishedTopology | undefined)[] = [];
     const stop = new AbortController();

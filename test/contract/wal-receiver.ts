@@ -4,7 +4,7 @@ import { BINARIES } from './binaries.js';
 import type { PostgresServer } from './postgres-server.js';
 import { serverFolder, serverIdentity, ServerProcess } from './server-process.js';
 
-/** For PostgreSQL, `pg_receivewal --synchronous` looks like a standby. */
+/** To the primary, `pg_receivewal --synchronous` looks like a standby. */
 const program = `${BINARIES}/pg_receivewal`;
 
 export interface WalReceiver {
@@ -13,7 +13,10 @@ export interface WalReceiver {
   end(): Promise<void>;
 }
 
-/** Streams WAL from a primary over TCP, through a replication slot. Flushes immediately. Reconnects until `end`. */
+/**
+ * Streams WAL from a primary over TCP, through a replication slot. The receiver flushes the WAL immediately, and keeps
+ * reconnecting until end() is called.
+ */
 export async function receiveWal(
   primary: PostgresServer,
   name: string,

@@ -20,7 +20,7 @@ export type Fate =
   | 'refused'
   | 'unavailable';
 
-/** The record of who may be promoted, in memory. */
+/** An in-memory fake of the etcd record that lists the members that may be promoted. */
 export class FakeEntitlements implements EntitlementStore {
   readonly written: Entitlement[] = [];
   readonly fates: Fate[] = [];

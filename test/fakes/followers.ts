@@ -1,4 +1,4 @@
-/** Calls each follower at once with the current state, and again after every change. */
+/** A list of subscribers. Each subscriber is called at once with the current state, and again after every change. */
 export class Followers<T> {
   readonly #followers = new Set<(state: T) => void>();
 

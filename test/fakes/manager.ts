@@ -30,7 +30,7 @@ export function member(name: string, rest: Partial<Member> = {}): Member {
   return { name, role: 'standby', syncState: 'unknown', online: true, unclean: false, ...rest };
 }
 
-/** What the cluster manager reports if pg01 has the address 10.77.0.11, pg02 has the address 10.77.0.12, and so on. */
+/** Adds addresses to a topology: pg01 gets 10.77.0.11, pg02 gets 10.77.0.12, and so on. */
 export function viewOf(topology: Topology): ClusterView {
   const addresses = topology.members.map(
     ({ name }) => [name, parseAddress(`10.77.0.1${name.slice(-1)}`)] as const,

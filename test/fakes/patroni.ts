@@ -28,8 +28,8 @@ type Reply = readonly [status: number, body: string];
 export class FakePatroni {
   readonly members: readonly FakeMember[];
   /**
-   * The requests to change something, with the member that received the request. Requests with the body `{}` and
-   * requests for a time that has already passed are not in this list, because such requests change nothing.
+   * All requests except GET, each with the member that received it. The list omits requests that have no effect: those
+   * with the body `{}`, and those that schedule a switchover in the past.
    */
   readonly changes: { readonly member: string; readonly method: string; readonly body: unknown }[] = [];
   /** How often each page of each member was read. An example of a key is `pg01 /primary`. */
@@ -52,7 +52,7 @@ export class FakePatroni {
   scheduled: { readonly at: string; readonly from: string; readonly to: string } | undefined;
   /** How far the clocks of the members are ahead, in ms. */
   clock = 0;
-  /** The delay before a request to change something is handled, in ms. */
+  /** The fake delays all requests except GET by this time, in ms. */
   delay = 0;
   /**
    * Called at the time for which a switchover was requested. The request is removed afterwards. By default, the

@@ -13,12 +13,12 @@ import { FakeCluster } from './switchover.js';
 import { run } from './switchover-run.js';
 import { FakeTopologies } from './topologies.js';
 
-/** Simulates a supervise on an application host. It runs in the process of the test. */
+/** Simulates `pgcm supervise` on an application host. It runs in the process of the test. */
 export interface FakeSupervise {
   readonly daemon: RemoteDaemon;
   readonly api: NodeApi;
   readonly log: FakeLog;
-  /** Ends this supervise. After that, its API does not answer. */
+  /** Stops this daemon. After that, its API does not answer. */
   readonly kill: () => Promise<void>;
 }
 
@@ -30,7 +30,9 @@ const patient = {
   resumeTimeout: 5_000,
 };
 
-/** A simulated cluster: the members of a fake Patroni, supervises on other hosts, a proxy, and the data in etcd. */
+/**
+ * A simulated cluster: the members of a fake Patroni, `pgcm supervise` on other hosts, a proxy, and the data in etcd.
+ */
 export class RemoteSite {
   readonly patroni = new FakePatroni();
   /**
@@ -51,7 +53,7 @@ export class RemoteSite {
     await this.patroni.stop();
   }
 
-  /** The published address of the primary. If there is no valid address: `missing` or `bad`. */
+  /** The published address of the primary. Returns `missing` or `bad` if there is no valid address. */
   get route(): string {
     const { reading } = this.cluster.routes;
     return reading.kind === 'route' ? reading.route.address : reading.kind;
@@ -93,7 +95,7 @@ export class RemoteSite {
   }
 }
 
-/** The API of a supervise. Calls do not use the network. @param dead aborted when the supervise has ended */
+/** The API of `pgcm supervise`, without a network. @param dead aborted when the daemon has stopped */
 function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal): NodeApi {
   const call = async <M extends Exclude<keyof NodeService, 'on'>>(
     method: M,

@@ -119,8 +119,8 @@ export class FakePrimary implements ReplicationControl {
   }
 
   /**
-   * Whether commits are acknowledged. A barrier is a list of standbys that can never be complete. After backends have
-   * noticed a barrier, no commit is acknowledged.
+   * Whether commits are acknowledged. pgcm can set synchronous_standby_names to a value that the standbys can never
+   * satisfy. Once the backends have noticed such a value, all commits wait.
    */
   get acknowledges(): boolean {
     return !this.waits || this.names === '' || this.names.startsWith('FIRST 1 ');

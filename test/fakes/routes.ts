@@ -64,7 +64,7 @@ export class FakeRoutes implements RouteStore {
     this.tell({ kind: 'missing', revision: 0n });
   }
 
-  /** Sends this reading to the followers, even if it is older than the last reading. */
+  /** Sends this value to all callers of follow(), even if it is older than the previous value. */
   tell(reading: RouteReading): void {
     this.reading = reading;
     for (const follower of this.#followers) follower(reading);

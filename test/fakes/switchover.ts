@@ -187,7 +187,7 @@ export class FakeCluster {
   }
 
   /**
-   * The APIs of supervises that run on other hosts than the members. Each of these supervises answers for all members.
+   * The APIs of `pgcm supervise` daemons that do not run on the database hosts. Each daemon answers for all members.
    */
   speakers(...speakers: readonly string[]): readonly NodeApi[] {
     return speakers.map((speaker) => {
@@ -281,7 +281,7 @@ export class FakeCluster {
     await fault?.(signal);
   }
 
-  /** @param via the supervise that answers */
+  /** @param via the host whose `pgcm supervise` answers */
   #api(name: string, via = name): NodeApi {
     const act = (what: string, signal: AbortSignal): Promise<void> => this.#do(what, signal);
     const within = (what: string, timeout: number, signal: AbortSignal): Promise<void> =>

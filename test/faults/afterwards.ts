@@ -31,8 +31,8 @@ export const afterwards: readonly Check[] = [
 
 async function lockIsFree(state: CaseState): Promise<void> {
   const { arena, faultCase } = state;
-  // A running command releases the lock itself, so the time limit begins now. The lock of a dead or frozen command
-  // expires, so the time limit begins with the fault.
+  // If `pgcm failover` was killed or frozen, its lock has to expire, so the time limit counts from the fault. Otherwise
+  // the command releases the lock itself, and the time limit counts from now.
   const since = faultCase.victim === 'command' ? state.faultAt : machineClock();
   await eventually(async () => (await trying(() => arena.cluster.locks()))?.length === 0, {
     limit: Math.max(1_000, leaseLimit - (machineClock() - since)),

@@ -16,8 +16,7 @@ export interface CaseState {
   readonly marks: Marks;
   faultAt: number;
   /**
-   * The victim is the process that this case freezes or kills. `backAt` is the time when a frozen victim continued, or
-   * when a killed victim was killed.
+   * The time at which the test resumed the frozen process. For SIGKILL, this is the time of the kill.
    */
   backAt: number;
   status: ExpectedStatus | undefined;
@@ -43,9 +42,8 @@ export async function runChecks(
 }
 
 /**
- * For each PgBouncer, we take the longest time in which its clients got no answer. This function returns the longest of
- * these times. If the test has frozen a PgBouncer, its clients had to wait. So for this PgBouncer, only the time after
- * the freeze counts.
+ * Returns the longest time in which any one PgBouncer answered none of its clients. If the test froze a PgBouncer, only
+ * the time after the end of the freeze counts for this PgBouncer.
  */
 export function longestSilence({ load, faultCase, backAt }: CaseState): number {
   const silences = load.targets.map(({ name }) => {

@@ -66,8 +66,8 @@ export const allCases: readonly FaultCase[] = victims.flatMap((victim) =>
 );
 
 /**
- * Of all cases, the acceptance tests run only the cases in this list. The list includes every victim with both signals,
- * and every step.
+ * The acceptance tests run only the cases in this list. The list includes every victim with both signals, and every
+ * step.
  */
 export const subset: readonly FaultCase[] = [
   faultCase('command', 'SIGKILL', 'migrate'),
@@ -91,8 +91,8 @@ export const subset: readonly FaultCase[] = [
 ];
 
 /**
- * In these steps, the cluster manager moves the primary, or starts the old primary again. So these cases need Pacemaker.
- * If pgcm itself runs PostgreSQL, the primary has moved before the test can kill a process.
+ * The cluster manager moves the primary in the step `migrate`, and restarts the old primary in `rejoin`. So these cases
+ * need Pacemaker. If pgcm itself runs PostgreSQL, the primary has moved before the test can kill a process.
  */
 export function needsPacemaker({ step }: FaultCase): boolean {
   return step === 'migrate' || step === 'rejoin';

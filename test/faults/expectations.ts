@@ -70,8 +70,8 @@ export interface Expectation {
 }
 
 /**
- * @param pgcmRunsPostgres pgcm itself runs PostgreSQL. Then clients can continue before the step `release`, so a process
- * that freezes in this step may no longer be needed.
+ * @param pgcmRunsPostgres true if pgcm runs PostgreSQL without Pacemaker. Clients can then continue before the step
+ * `release`. So the switchover can succeed even if a daemon freezes in this step.
  */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);

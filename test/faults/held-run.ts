@@ -15,7 +15,7 @@ const acceptedWithinMs = 60_000;
 export const refusedMs = 2_000;
 
 export interface HeldRunOptions {
-  /** A command that starts the program, for example `env` to set more environment variables. */
+  /** A wrapper command for `pgcm failover`, for example `env` to set more environment variables. */
   readonly through?: readonly string[];
   readonly args?: readonly string[];
 }

@@ -3,9 +3,9 @@ import type { Cluster } from '../acceptance/cluster.js';
 import { FailoverRun } from '../acceptance/failover-run.js';
 import { eventually } from '../support/eventually.js';
 
-/** The lease of a switchover lock lasts 10 s. */
+/** The lock of a killed switchover expires within this time, because its lease lasts 10 s. */
 export const leaseLimit = 15_000;
-/** Within this time, supervise removes what a killed switchover has left. */
+/** Within this time, `pgcm supervise` cleans up after a killed switchover. */
 export const orphanLimit = 60_000;
 
 const health = [

@@ -10,15 +10,14 @@ import { Load } from './load.js';
 import { eventually } from '../support/eventually.js';
 import { targetOf } from './victims.js';
 
-/** How long a victim stays frozen: longer than the lease of the switchover lock (10 s). */
+/** How long the test keeps a process frozen: longer than the lease of the switchover lock (10 s). */
 const frozenMs = 12_000;
 
 export interface CaseResult {
   readonly name: string;
   readonly status: ExpectedStatus | undefined;
   /**
-   * For each PgBouncer, we take the longest time in which its clients got no answer. This is the longest of these
-   * times, in milliseconds.
+   * The longest time in which any one PgBouncer answered none of its clients, in milliseconds.
    */
   readonly longestSilence: number;
   readonly ms: number;

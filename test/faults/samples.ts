@@ -6,16 +6,16 @@
 export interface SamplerConfig {
   readonly intervalMs: number;
   /**
-   * false: a node is a primary if its PostgreSQL is not in recovery. true: it must also acknowledge a commit. pgcm itself
-   * promotes a standby while the old primary is still running. From this moment, the old primary can acknowledge no
-   * commit.
+   * If false, a node counts as a primary when its PostgreSQL is not in recovery. If true, the node must also
+   * acknowledge a commit. This is needed when pgcm runs PostgreSQL itself: pgcm promotes a standby while the old
+   * primary is still running. The old primary can then no longer acknowledge commits.
    */
   readonly mustCommit: boolean;
   /** The sampler ends by itself after this time, even if the test was killed. */
   readonly seconds: number;
 }
 
-/** One question to PostgreSQL, and the result. Times are those of machineClock(). */
+/** The result of one query to PostgreSQL. Times are those of machineClock(). */
 export interface Sample {
   readonly kind: 'sample';
   readonly asked: number;
@@ -35,9 +35,9 @@ export interface PrimaryPeriod {
 }
 
 /**
- * Joins consecutive samples of the same timeline into one period. An answer describes some moment between the question
- * and the answer. So a period begins with its first answer, and ends with its last question. In between, the node was
- * certainly a primary.
+ * Joins consecutive samples of the same timeline into one period. A sample shows the state at some moment between the
+ * query and its answer. So a period begins when the first answer arrives, and ends when the last query is sent. In
+ * between, the node was certainly a primary.
  */
 export function primaryPeriods(node: string, samples: readonly Sample[]): readonly PrimaryPeriod[] {
   const periods: PrimaryPeriod[] = [];

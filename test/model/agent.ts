@@ -19,9 +19,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The resource agent. On each member, Pacemaker calls the agent for one action at a time. Any call can take for ever.
- * rules.ts lists the rules by number. state.ts explains the record of who may be promoted, and the barrier, which makes
- * commits wait.
+ * The resource agent. On each member, Pacemaker calls the agent for one action at a time. Any call can hang. "The
+ * record" is the key in etcd that says who is the primary and who may be promoted. "The barrier" is a value of
+ * synchronous_standby_names that makes all commits wait. rules.ts lists the rules by number.
  */
 export function agentSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -219,7 +219,7 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 
 /**
  * Rule 15: a member removes itself from the record before pg_rewind changes its data. Rule 9-rewind: pg_rewind copies
- * only from a confirmed primary.
+ * only from a primary whose promotion is confirmed in etcd.
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;

@@ -18,8 +18,7 @@ export interface Arena {
   readonly about: string;
   readonly bounds: Bounds;
   /**
-   * For each item of this list, the search has one initial state. The item is the set of members that may be promoted
-   * in this state.
+   * Each item defines one initial state of the search: the set of members that may be promoted at the start.
    */
   readonly entitled: readonly Names[];
   /**

@@ -17,8 +17,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The faults. Two faults need no step here: a process can be frozen, or cut off from etcd. In both cases, the process
- * does nothing for a while. The search covers this, because it tries all orders of events.
+ * Returns the faults that can happen next. This function does not need to simulate a frozen process, or a process that
+ * is cut off from etcd. Such a process just does nothing for a while. The search already covers this case, because it
+ * tries all orders of events.
  */
 export function environmentSteps(world: World, state: State): readonly ModelStep[] {
   return [
@@ -69,8 +70,8 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 }
 
 /**
- * The streaming standbys that may be promoted. A standby is left out if a running change or a delayed write is about to
- * remove this standby from the record.
+ * The streaming standbys that may be promoted. A standby is left out if a pending write to etcd is about to take away
+ * its right to be promoted.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

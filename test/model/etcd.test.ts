@@ -17,22 +17,22 @@ function lateWrites(state: State) {
     .filter(({ what }) => what.includes('delayed write'));
 }
 
-test('a write without an answer can still take effect later', () => {
+test('an unanswered write to etcd can still take effect later', () => {
   const [late, ...more] = lateWrites(sentInDoubt(start, alone));
   assert.equal(more.length, 0);
   assert.equal(late?.reliable, false, 'the recovery of the cluster must not depend on this write');
   assert.equal(late.next.record.entitled, 0b01);
 });
 
-test('a write without an answer can no longer take effect after another write has succeeded', () => {
+test('an unanswered write to etcd can no longer take effect after another write has succeeded', () => {
   assert.deepEqual(lateWrites(written(sentInDoubt(start, alone), start.record)), []);
 });
 
-test('two identical writes without an answer count as one write', () => {
+test('two identical unanswered writes count as one write', () => {
   assert.equal(sentInDoubt(sentInDoubt(start, alone), alone).late.length, 1);
 });
 
-test('a process that has read an older version of the record cannot write the record', () => {
+test('a process that has read an outdated version of the record in etcd cannot overwrite the record', () => {
   const growing = { ...idle, stage: 'proven', fresh: true, session: true, wanted: 0b11 } as const;
   const before = withMember(start, 0, { manager: growing });
   const steps = (state: State) =>

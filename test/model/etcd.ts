@@ -21,7 +21,7 @@ export function written(state: State, record: EntitlementRecord, by?: MemberId):
   return { ...state, record, late: [], members, distrust: 0, backup: backup && { ...backup, newer } };
 }
 
-/** etcd is restored from a backup. Its revisions begin again, so no write of a running process succeeds. */
+/** etcd is restored from a backup. This resets its revisions, so every pending compare-and-set fails. */
 export function restored(state: State, { record, newer }: Backup): State {
   const members = state.members.map(nobodyIsFresh);
   return { ...state, record, late: [], members, distrust: newer, backup: undefined };
@@ -39,8 +39,8 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * Whether another member answers that it has seen a newer record. Only the native cluster manager asks. Members without
- * PostgreSQL answer, too.
+ * Whether another member has seen a newer record than the one in etcd. Only the native cluster manager asks the other
+ * members about this. A member answers even if its PostgreSQL is down.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

@@ -149,7 +149,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.equal(finding.kind, 'nothing');
   });
 
-  /** Counts up from 0 to `most`. The step from 2 back to 0 is not reliable. */
+  /** Counts up from 0 to `most`. It can also go from 2 back to 0, but this step may never happen. */
   const counter = (most: number, isReliable: (from: number) => boolean): Model<{ readonly n: number }> => ({
     initial: [{ n: 0 }],
     key: ({ n }) => String(n),
@@ -180,7 +180,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.equal(explore(bounded, { ...never, liveness: free }, noLimits).finding.kind, 'nothing');
   });
 
-  test('a state without a way out is no problem if this state does not have to recover', () => {
+  test('a dead end is allowed if shouldRecover() returns false for it', () => {
     const model = counter(3, () => true);
     const liveness = { shouldRecover: () => false, goal: () => false, recovery: model.steps };
     assert.equal(explore(model, { ...never, liveness }, noLimits).finding.kind, 'nothing');

@@ -25,13 +25,13 @@ export interface Safety<S> {
   readonly broken: (state: S) => string | undefined;
 }
 
-/** From each state that should recover, reliable steps must lead to a goal. */
+/** Describes a liveness check: if `shouldRecover` is true for a state, reliable steps must lead from it to a goal. */
 export interface Liveness<S> {
   readonly shouldRecover: (state: S) => boolean;
   readonly goal: (state: S) => boolean;
   /**
-   * Returns the steps from a state, with wider limits than in the first search. These steps are tried when a state
-   * seems to be stuck, because a limit of the first search may be the only reason.
+   * Returns the possible next steps, with wider limits than in the first search. A state may seem stuck only because
+   * the limits were too narrow, so the search then tries these steps.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }

@@ -7,9 +7,9 @@ const maxRecoveryStates = 200_000;
 /**
  * Finds the first state that should recover but cannot.
  *
- * The first search starts at the goals and follows the reliable steps backwards. A state that this search does not
- * reach is not always stuck: perhaps its way back needs one more timeline than the scenario allows. So a second search
- * starts at this state, and uses wider limits.
+ * The first search starts at the states in which the cluster works, and goes backwards along the steps that are sure to
+ * happen. If it misses a state, that state may still be able to recover, for example with one more timeline than the
+ * scenario allows. So a second search starts at this state, and uses wider limits.
  */
 export function findStuck<S>(
   all: readonly S[],

@@ -7,10 +7,10 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The replication manager of `pgcm supervise`. The real manager checks PostgreSQL, reads the record of who may be
- * promoted, and then writes the record. In the model, these three actions are a single step, unless the manager changes
- * settings of PostgreSQL before it writes. This simplification is safe, because etcd refuses the write if the record
- * has changed.
+ * The replication manager of `pgcm supervise`. The real manager checks PostgreSQL, reads the etcd record that says who
+ * may be promoted, and then updates this record. In the model, these three actions are a single step, unless the
+ * manager changes settings of PostgreSQL before it writes. This simplification is safe, because etcd refuses the write
+ * if the record has changed.
  */
 export function managerSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { manager, frozen, postgres } = memberOf(state, id);
@@ -86,7 +86,7 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
 
 /**
  * The current manager takes the advisory lock. If another session has this lock, the manager ends that session. Without
- * rule 2, there is no lock.
+ * rule 2 (see rules.ts), there is no lock.
  */
 function locked({ rules }: World, state: State, id: MemberId): State {
   if (!rules['2']) return state;

@@ -21,16 +21,16 @@ const milestones: Record<string, (state: State) => boolean> = {
     state.record.primary === 1 && state.acknowledged !== 0 && acknowledges(world.rules, state),
   'the old primary is promoted again': ({ record, members }) =>
     record.primary === 0 && record.timeline === 2 && members[0]?.postgres.waits === false,
-  'after a failover, both members are entitled again': (state) =>
+  'after a failover, both members may be promoted again': (state) =>
     state.record.timeline === 2 && has(state.record.entitled, 0) && has(state.record.entitled, 1),
-  'pg_rewind removes a commit that was never acknowledged, and then the rewound member is entitled again': ({
+  'pg_rewind removes a commit that was never acknowledged, and the rewound member may be promoted again': ({
     record,
     members,
     issued,
   }) => issued === 1 && record.entitled === 0b11 && members.every(({ postgres }) => postgres.wal === '2'),
-  'two primaries are running, and the record names the new primary': ({ members, record }) =>
+  'two primaries are running, and the record in etcd names the new primary': ({ members, record }) =>
     members.every(({ postgres }) => postgres.run === 'primary') && record.primary === 1,
-  'an old supervise can still write the record while its successor works': ({ members }) =>
+  'a replaced supervise process can still write to etcd while the new process is running': ({ members }) =>
     members[0]?.frozen?.stage === 'proven' && members[0].manager.stage === 'altered',
 };
 

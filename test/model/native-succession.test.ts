@@ -4,7 +4,7 @@ import { placeOf, type Candidate } from '../../src/cluster/native/succession.js'
 
 const names = ['A', 'B', 'C'];
 
-/** All combinations of one item for each name. */
+/** Returns all ways to assign one of the items to each member. */
 function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   return names.reduce<readonly (readonly T[])[]>(
     (found) => found.flatMap((some) => items.map((item) => [...some, item])),
@@ -12,7 +12,10 @@ function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   );
 }
 
-/** The candidate that tries first. All members agree about this order, so exactly one candidate is the first. */
+/**
+ * The member that first tries to become the primary. All members agree on the order, so exactly one candidate is the
+ * first.
+ */
 function first(candidates: readonly Candidate[]): Candidate {
   const order = candidates.map(({ name }) => placeOf(name, candidates));
   assert.deepEqual([...order].sort(), [0, 1, 2], JSON.stringify(candidates.map(String)));
@@ -38,9 +41,9 @@ test('a member that cannot be promoted never blocks the others, whatever WAL the
   }
 });
 
-test('the member with the most WAL comes first, then the first name', () => {
+test('the member with the most WAL is promoted first; with equal WAL, the alphabetical order decides', () => {
   const all = (...positions: readonly bigint[]): readonly Candidate[] =>
     names.map((name, i) => ({ name, failedClaims: 0, position: positions[i] ?? 0n }));
   assert.equal(first(all(1n, 2n, 2n)).name, 'B');
-  assert.equal(first(all(0n, 2n, 2n)).name, 'A', 'without the WAL of all members, the names decide');
+  assert.equal(first(all(0n, 2n, 2n)).name, 'A', 'if a WAL position is unknown, the names decide');
 });

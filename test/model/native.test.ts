@@ -6,8 +6,8 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * What the model finds if a row is missing in the decision table: a problem, in the scenario `arena`. For some rows,
- * the model finds no problem. Then a text says why.
+ * The expected result if one row is removed from pgcm's decision table. An object names the scenario (`arena`) and the
+ * problem that the model must find (`leads`). A string explains why the model finds no problem.
  */
 type Absence = { readonly arena: ArenaName; readonly leads: RegExp | 'stuck' } | string;
 

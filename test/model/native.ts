@@ -39,7 +39,7 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A step because of a wrong view can happen, but does not have to. So the cluster must recover without it.
+    // A member may act on a wrong view, but this may also never happen. So recovery must not depend on such a step.
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -55,8 +55,8 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
       return asksInVain(world, state, id) ? [] : withdraw(world, state, id);
     case 'promote':
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
-    // These actions need no step. In the model, a standby connects by itself to a primary that accepts writes, and a
-    // member without data then receives all data.
+    // The model does not need to simulate these actions. A simulated standby connects by itself to a primary that
+    // accepts writes, and a member without data then receives all data.
     case 'follow':
     case 'copy':
     case 'wait':
@@ -74,8 +74,8 @@ interface Possible {
 }
 
 /**
- * The views that the member can have of this state. In a view that is not true, the member believes that a working
- * primary is lost, or sees a request for a switchover. The true views come first.
+ * The views that the member can have of this state. In a wrong view, the member believes that a working primary is
+ * lost, or sees a request for a switchover. The true views come first.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;

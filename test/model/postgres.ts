@@ -29,7 +29,7 @@ export function postgresSteps(world: World, state: State, id: MemberId): readonl
   }
 }
 
-/** Clients write to every running primary, even to a primary that the record does not name. */
+/** Clients write to every running primary, even if etcd names another member as the primary. */
 function commit({ bounds }: World, state: State, id: MemberId): readonly ModelStep[] {
   if (state.issued >= bounds.commits) return [];
   const { wal, waits, waiting } = memberOf(state, id).postgres;

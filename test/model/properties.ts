@@ -10,7 +10,8 @@ import { commitsIn, lettersOf, timelineOf } from './wal.js';
  * @returns a description of the problem, or undefined
  */
 export function broken(state: State): string | undefined {
-  // After a restore of etcd, the record is wrong. That does no harm as long as nobody relies on it.
+  // After a restore of etcd, its record of who may be promoted is outdated. That does no harm as long as nobody relies
+  // on it.
   if (state.distrust !== 0) return undefined;
   return lost(state) ?? wronglyEntitled(state) ?? needlesslyWithdrawn(state);
 }

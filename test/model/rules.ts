@@ -1,6 +1,7 @@
 /**
  * The rules of the protocol. The model can leave out any rule, to show why this rule is needed. The documentation uses
- * the same numbers. A word after the number stands for a part of the rule.
+ * the same numbers. A suffix, as in `3-flush`, names a part of a rule. "The record" is the key in etcd that says who is
+ * the primary and who may be promoted.
  */
 export const rules = {
   '1': 'after a write without an answer, only another compare-and-set shows whether the write took effect; a read does not',

@@ -3,8 +3,9 @@ import { barrier, idle, ready } from './state.js';
 import type { World } from './world.js';
 
 /**
- * Removes data that a process will never use, and processes that can only give up. So states that differ only in such
- * details become equal, and there are fewer states to explore. This does not change which problems can happen.
+ * Simplifies a state: removes data that no process will use again, and ends operations that are certain to fail. So
+ * states that differ only in such details become equal, and there are fewer states to explore. This does not change
+ * which problems can happen.
  */
 export function simplified(world: World, state: State): State {
   let members: Member[] | undefined;
@@ -31,7 +32,7 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
   const { stage, fresh, session, position } = manager;
   switch (stage) {
     case 'idle':
-      // An old session matters only without rule 5.
+      // An old session matters only if the model leaves out rule 5 (see rules.ts).
       return session && rules['5'] ? idle : manager;
     case 'closing':
     case 'altered':
@@ -71,7 +72,10 @@ function simplifiedAgent(
   }
 }
 
-/** With rule 7, the next start sets the barrier. So `names` matters only on a running standby or primary. */
+/**
+ * With rule 7, every start of PostgreSQL overwrites synchronous_standby_names. So `names` matters only on a running
+ * standby or primary.
+ */
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;

@@ -7,9 +7,9 @@ export const nobody = -1;
 /** A set of members, as bits. As the value of synchronous_standby_names, it can also contain the barrier. */
 export type Names = number;
 /**
- * With the barrier in synchronous_standby_names, commits wait for ever. PostgreSQL then waits for more standbys than
- * can ever connect: FIRST 1000 (names). Without rule 3-count, the barrier is a name that no standby has: FIRST n
- * (names, barrier).
+ * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
+ * ever connect: FIRST 1000 (names). Without rule 3-count, the barrier is a name that no standby has: FIRST n (names,
+ * barrier).
  */
 export const barrier: Names = 128;
 
@@ -79,7 +79,10 @@ export interface Manager {
   readonly session: boolean;
   /** The members that may be promoted if the plan of the manager succeeds, including the primary. */
   readonly wanted: Names;
-  /** Where the WAL of the primary ended at the time of the proof. A new standby must flush the WAL up to here. */
+  /**
+   * Where the WAL of the primary ended when the manager had proved that commits wait. A new standby must flush the WAL
+   * up to here.
+   */
   readonly position: number;
 }
 
@@ -121,7 +124,7 @@ export interface State {
 
 export interface Backup {
   readonly record: EntitlementRecord;
-  /** The members that have seen a newer record. They have stored its counter outside of etcd. */
+  /** The members that have seen a newer record. They have stored its version number (the counter) outside of etcd. */
   readonly newer: Names;
 }
 

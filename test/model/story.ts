@@ -9,7 +9,7 @@ import { nameOf } from './state.js';
 import type { ModelStep, World } from './world.js';
 import { noFaults } from './world.js';
 
-/** Describes the result for people: the steps, and the record whenever it changes. */
+/** Formats the result of a search: one line for each event, and one line for each change of the record in etcd. */
 export function storyLines({ world, exploration }: Run): readonly string[] {
   const { finding } = exploration;
   if (finding.kind === 'nothing') return ['The model found no problem.'];
@@ -64,7 +64,7 @@ function consequence({ rules, bounds }: World, { start, steps }: Story<State>): 
   ];
 }
 
-/** Describes how far the search has come, because a small search proves little. */
+/** Reports how many states were searched, because a small search proves little. */
 export function sizeOf({ exploration, ms }: Run): string {
   const { finding, states, steps, depth, complete } = exploration;
   const whole = complete

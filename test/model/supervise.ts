@@ -20,8 +20,8 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The value of synchronous_standby_names while these members may be promoted. In strict mode, commits wait while no
- * standby may be promoted.
+ * Returns the value of synchronous_standby_names for `entitled`, the members that may be promoted. In strict mode, if
+ * `entitled` contains no standby, the result is the barrier: a value that makes all commits wait.
  */
 export function namesFor({ bounds }: World, id: MemberId, entitled: Names): Names {
   const standbys = entitled & ~bit(id);
@@ -44,7 +44,10 @@ export class Supervise {
     this.slot = slot;
   }
 
-  /** Starts to add a standby. Rule 3: the barrier is set before the new names, or together with them. */
+  /**
+   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier is set before the new names, or together
+   * with them.
+   */
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
     if (count(standbys) > this.world.bounds.standbys) return [];
@@ -74,8 +77,7 @@ export class Supervise {
   }
 
   /**
-   * The proof that the barrier makes commits wait: a test row still waits, although the standby of every walsender has
-   * flushed this row.
+   * Proves that the barrier works: the commit of a test row must still wait after all standbys have flushed this row.
    */
   prove(): readonly ModelStep[] {
     const { postgres } = this.member;
@@ -105,10 +107,10 @@ export class Supervise {
   }
 
   /**
-   * Whether no walsender can release a commit. This is true if each walsender has the barrier in its own list, or does
-   * not find its own standby in this list. The real `pgcm supervise` cannot see these lists. It reads
-   * pg_stat_replication.sync_priority, the place of a standby in the list of its walsender. The barrier moves all
-   * standbys to higher places.
+   * Whether all walsenders are unable to release waiting commits. Each walsender has its own copy of
+   * synchronous_standby_names. It releases nothing if this copy contains the barrier, or lacks its standby. The real
+   * `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead, because the barrier
+   * increases this number for every standby.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -121,7 +123,7 @@ export class Supervise {
     return this.world.rules['3-copies'] && this.world.bounds.standbys > 1;
   }
 
-  /** Whether no walsender can release a commit, and no walsender still counts a standby that is not wanted. */
+  /** Like isClosed(), but each walsender must also have noticed if its standby was removed from the list. */
   private isSettled(): boolean {
     const { wanted } = this.manager;
     const counts = ({ names, standby }: Walsender) => !has(wanted, standby) && has(names, standby);
@@ -142,7 +144,7 @@ export class Supervise {
       : [];
   }
 
-  /** Removes a standby. Rule 4: the record is written first. */
+  /** Removes a standby. Rule 4: the manager writes the record in etcd before it changes PostgreSQL. */
   shrink(wanted: Names, why: string): readonly ModelStep[] {
     if (this.world.rules['4']) return this.record(wanted, why);
     const names = namesFor(this.world, this.id, wanted);
@@ -180,7 +182,8 @@ export class Supervise {
   }
 
   /**
-   * Sets the names from the record. With rule 3-copies, the manager first sets these names together with the barrier.
+   * Sets synchronous_standby_names to the standbys that the record in etcd lists. With rule 3-copies, the manager first
+   * sets these names together with the barrier.
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;

@@ -28,14 +28,14 @@ test('a standby with two walsenders counts twice', () => {
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 4), walsender(b, B | C, 5)]), 4);
 });
 
-test('a walsender whose list is old also counts a new standby, if the walsender of the new standby has the new list', () => {
+test('once the walsender of a new standby has reloaded the settings, walsenders with the old settings count it, too', () => {
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
   assert.equal(releasedUpTo(rules, [older, newcomer]), 4);
   assert.equal(releasedUpTo(rules, [older, newcomer, walsender(c, B | C, 1)]), 1, 'C comes before D');
 });
 
-test('two walsenders of one standby can satisfy a barrier that is a name, but not a barrier that is a number', () => {
+test('two walsenders of one standby can satisfy FIRST 2 (standby, unknown_name), but not FIRST 1000 (standby)', () => {
   const twice = [walsender(b, B | barrier, 4), walsender(b, B | barrier, 5)];
   assert.equal(releasedUpTo(rules, twice), none);
   assert.equal(releasedUpTo(rulesWithout('3-count'), twice), 4);

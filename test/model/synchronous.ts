@@ -19,7 +19,8 @@ export const none = -1;
  * - It sorts the selected walsenders by their places in their own copies, and takes the first n.
  * - If it finds n walsenders, including itself, it releases commits up to the lowest position of these n.
  *
- * PostgreSQL does not define the order of equal places. The model uses the order in which more commits are released.
+ * If two walsenders have the same place, PostgreSQL does not define their order. The model uses the order in which more
+ * commits are released.
  */
 export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): number {
   let released = none;
@@ -41,7 +42,7 @@ function candidates(walsenders: readonly Walsender[], own: Walsender): readonly 
     .sort((a, b) => place(a) - place(b) || isOwn(b) - isOwn(a) || b.flushed - a.flushed);
 }
 
-/** The place of a standby in the list of its walsender. The barrier is always the last name. */
+/** The place of a standby in the list of its walsender. The barrier (see state.ts) always comes last. */
 function place({ names, standby }: Walsender): number {
   return count(names & ((1 << standby) - 1));
 }

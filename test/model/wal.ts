@@ -75,8 +75,8 @@ export function connectsBriefly(wal: Wal, source: Wal): boolean {
 }
 
 /**
- * The log of `target` after pg_rewind. Like pg_rewind, this function takes two timelines with the same number for the
- * same timeline.
+ * The log of `target` after pg_rewind. Like pg_rewind, this function assumes that two timelines with the same number
+ * are identical.
  */
 export function rewound(target: Wal, source: Wal): Wal {
   if (timelineOf(target) === timelineOf(source)) return target;

@@ -2,7 +2,7 @@ import type { Decision } from '../../src/cluster/native/decide.js';
 import type { Rules } from './rules.js';
 import type { State } from './state.js';
 
-/** What can go wrong. A fault without a maximum number can happen any number of times. */
+/** What can go wrong. A fault that is set to `true` can happen any number of times. */
 export interface Faults {
   /** All processes of PostgreSQL die at once. */
   readonly crash: boolean;

@@ -10,8 +10,8 @@ import { cutPower, type ActiveFault } from './power.js';
 
 const changeMs = 4_000;
 /**
- * For this time, clients write while one standby is cut off. Commits do not wait for this standby. The time is short,
- * so that `pgcm supervise` does not notice yet that this standby is cut off.
+ * How long clients write while one standby is cut off. Commits do not wait for this standby. The time is short, so that
+ * `pgcm supervise` does not notice yet that this standby is cut off.
  */
 const behindMs = 700;
 /** Writes WAL. Unlike a commit of data, this statement does not wait for a standby. */
@@ -20,19 +20,19 @@ const wal = (megabytes: number): string =>
 const lastWal = wal(4);
 const commonWal = wal(2);
 /**
- * In this time, the standby that is not cut off receives the WAL. The time is short, so that `pgcm supervise` does not
- * notice yet that the other standby is cut off.
+ * How long the test waits for the connected standby to receive the WAL. The time is short, so that `pgcm supervise`
+ * does not notice yet that the other standby is cut off.
  */
 const lastWalMs = 500;
 const entitledAgainMs = 8_000;
 const psql = ['timeout', '2', 'runuser', '-u', 'postgres', '--', 'psql', '-XAtqc'] as const;
 const claimMs = 8_000;
-/** For this time, clients write to the new primary. The new primary must not acknowledge these writes yet. */
+/** How long clients write to the new primary. The new primary must not acknowledge these writes yet. */
 const unconfirmedMs = 1_000;
 
 /**
- * Kills PostgreSQL on the entitled standby, and waits until the record has changed, for 4 s at most. Then the primary
- * loses its power.
+ * Kills PostgreSQL on the entitled standby: the standby that may be promoted according to the record in etcd. Waits up
+ * to 4 s for this record to change. Then the primary loses its power.
  */
 export async function powerAtChange(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -51,10 +51,10 @@ export async function powerAtChange(site: Site, fault: PlannedFault): Promise<Ac
 }
 
 /**
- * The standby that is not entitled is cut off from the primary, and lacks the newest commits. Then PostgreSQL on the
- * entitled standby is killed. A bug could now make the cut-off standby entitled. At this moment, the primary loses its
- * power. The node that is promoted must have every acknowledged commit.
- * (The test does not freeze the cut-off standby instead, because the socket of a frozen process still receives data.)
+ * The asynchronous standby is cut off from the primary, and misses the newest commits. Then PostgreSQL on the
+ * synchronous standby is killed. A bug could now allow the promotion of the cut-off standby. At this moment, the
+ * primary loses its power. The node that is promoted must have every acknowledged commit. (The test does not freeze the
+ * cut-off standby instead, because the socket of a frozen process still receives data.)
  */
 export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -78,10 +78,10 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
 }
 
 /**
- * The last WAL of the primary reaches only the standby that is not entitled. Then the primary loses its power, and the
- * entitled standby is promoted without this WAL. So the standby that is not entitled has diverged. For a while, this
- * standby reports a higher position than the new primary has reached. As soon as a standby is entitled again, the new
- * primary loses its power, too.
+ * The last WAL of the primary reaches only the asynchronous standby. Then the primary loses its power, and the
+ * synchronous standby is promoted without this WAL. So the asynchronous standby has diverged. For a while, this standby
+ * reports a higher position than the new primary has reached. As soon as etcd again lists a standby that may be
+ * promoted, the new primary loses its power, too.
  */
 export async function divergedStandby(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -90,8 +90,8 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
   // The diverged standby connects to the new primary only if the timelines fork in the standby's last WAL file. So
   // begin a new WAL file before the fork.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
-  // The diverged standby receives this WAL again from the new primary. Until then, it counts as streaming there. So the
-  // new primary sends slowly.
+  // The new primary will send this WAL to the diverged standby again. During the transfer, it shows this standby as
+  // streaming. The test limits the bandwidth of the new primary, so that this state lasts longer.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);

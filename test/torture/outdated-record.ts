@@ -6,9 +6,9 @@ import { signalProcess } from './inside-host.js';
 import type { Site } from './site.js';
 
 const limit = 30_000;
-/** For this time, clients write while one standby is stopped. So this standby lacks their commits. */
+/** How long clients write while one standby is stopped. This standby then lacks their commits. */
 const behindMs = 2_000;
-/** For this time, the test waits for a wrong promotion. */
+/** How long the test waits to see whether a member is wrongly promoted. */
 const nobodyMs = 5_000;
 
 /**
@@ -16,7 +16,7 @@ const nobodyMs = 5_000;
  * to the record in this backup, one standby may be promoted, although this standby now lacks commits. Then the primary
  * loses its power. No member may be promoted until `pgcm adopt` runs on the other standby, which has every commit. The
  * cluster must be healthy when the test begins.
- * @returns what went wrong. Undefined: nothing.
+ * @returns what went wrong, or undefined if the test passed
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -46,7 +46,7 @@ export async function testOutdatedRecord(
 
 interface Members {
   readonly primary: string;
-  /** The standby that the record in the backup names. It lacks the commits that were made after the backup. */
+  /** The standby that may be promoted according to the backup. It lacks the commits that were made after the backup. */
   readonly removed: string;
   /** The other standby. It has every commit, and becomes the next primary. */
   readonly successor: string;
@@ -79,9 +79,9 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 }
 
 /**
- * Repeats `pgcm adopt` until it succeeds. For some seconds, it refuses, because etcd still contains the last report of
- * the old primary. This command must not be killed: it could already have written the record, and the next attempt would
- * be refused.
+ * Repeats `pgcm adopt` until it succeeds. The command refuses during the first seconds, because etcd still contains the
+ * last report of the old primary. This command must not be killed: it could already have written the record, and the
+ * next attempt would be refused.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

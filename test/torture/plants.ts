@@ -18,12 +18,12 @@ export interface Plant {
   readonly name: string;
   /** Describes the bug. */
   readonly says: string;
-  /** The cluster managers whose code has this bug then. */
+  /** The cluster managers that this bug affects. */
   readonly clusters: readonly TortureCluster[];
   readonly edits: readonly Edit[];
 }
 
-/** Cuts the WAL of an old primary at the position where the new primary left its timeline. */
+/** Truncates the WAL of an old primary at the position where the timeline of the new primary forks off. */
 const trimWal = `
 async function trimWal(options, from, signal) {
   const { binDir, dataDirectory, local } = options;
@@ -169,7 +169,7 @@ const parts = [
   ...['dist/src', 'dist/bench', 'dist/playground', 'dist/test'],
 ];
 
-/** @throws UsageError if there is no bug with this name, or not with this cluster manager */
+/** @throws UsageError if there is no bug with this name, or if the bug does not affect this cluster manager */
 export function plantNamed(name: string, cluster: TortureCluster): Plant {
   const found = plants.find((plant) => plant.name === name);
   if (found?.clusters.includes(cluster) === true) return found;

@@ -20,8 +20,8 @@ const stockRecoveryMs = 180_000;
 
 export interface Recovery {
   /**
-   * After a storm: the time from the end of the last fault until the cluster was healthy. In testWithoutOneNode(): the
-   * time from the loss of the node until the clients of the other nodes got answers.
+   * After a series of faults: the time from the end of the last fault until the cluster was healthy. In
+   * testWithoutOneNode(): the time from the loss of the node until the clients of the other nodes got answers.
    */
   readonly ms: number;
   /** What was still missing, if the cluster did not recover in time. */

@@ -36,7 +36,7 @@ export interface TortureResult {
   readonly folder: string;
 }
 
-/** On a slow machine, a run takes up to this many times the requested minutes. */
+/** On a slow machine, the test may extend the requested duration by up to this factor. */
 const maxExtension = 2;
 
 /** Alternates between storms (many faults) and checks until the time is over, or until it finds a violation. */

@@ -2,12 +2,12 @@ import { faultKinds, kindsWith, openers, spanOf, type FaultKind, type TortureClu
 import { Random } from './random.js';
 
 export interface PlannedFault {
-  /** Milliseconds after the start of the storm. */
+  /** Milliseconds after the start of the storm (a series of overlapping faults). */
   readonly at: number;
   readonly kind: FaultKind;
   /** How long the fault lasts, in milliseconds. */
   readonly lasts: number;
-  /** Random numbers from 0 to below 1. They select the victims when the fault starts and the roles are known. */
+  /** Random numbers from 0 to below 1. They select the affected hosts when the fault starts and the roles are known. */
   readonly draws: readonly number[];
 }
 
@@ -27,9 +27,9 @@ const [fewest, most] = [11, 13];
 const openingMs = 6_000;
 
 /**
- * Plans the faults. With the same arguments, the plan is the same, as long as each fault finds a victim. Each storm
- * starts with an opener, a fault that needs a healthy cluster. The other kinds are drawn from a shuffled deck, so that
- * each kind comes once before any kind is repeated.
+ * Plans the faults. With the same arguments, the plan is the same, as long as each fault finds a suitable host or
+ * process. Each storm starts with an opener, a fault that needs a healthy cluster. The other kinds are drawn from a
+ * shuffled deck, so that each kind comes once before any kind is repeated.
  */
 export class FaultSchedule {
   readonly #random: Random;
@@ -57,7 +57,7 @@ export class FaultSchedule {
     return { number: this.#storms, faults, fencedFor, absent };
   }
 
-  /** The last storm found no victim for faults of these kinds. Puts the kinds back into the deck for the next storm. */
+  /** Plans these kinds of faults again, because the last storm found no suitable host or process for them. */
   again(kinds: readonly FaultKind[]): void {
     this.#deck.push(...kinds.filter((kind) => !openers.includes(kind)));
   }

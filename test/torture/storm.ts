@@ -9,7 +9,7 @@ import { seconds } from './timeline.js';
 
 const lookMs = 300;
 
-/** Causes the faults of a storm at the planned times. @returns the kinds of the faults that had a victim */
+/** Causes a series of faults at the planned times. @returns the kinds of the faults that really happened */
 export async function causeFaults(
   site: Site,
   { number, faults }: Storm,

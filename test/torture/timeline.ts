@@ -25,7 +25,7 @@ export class Timeline {
   }
 
   /**
-   * Processes new records of the clients. Reports long pauses, and new primaries when they acknowledge the first write.
+   * Reads the latest results of the clients. Logs long pauses, and the first write that each new primary acknowledges.
    */
   follow(records: readonly WriterRecord[]): void {
     const seen = this.#seen;

@@ -76,12 +76,12 @@ export class Writers {
     return this.program.records.findLast((record) => record.kind === 'acknowledged')?.server;
   }
 
-  /** The groups of the clients that got no acknowledgement within the last `withinMs` milliseconds. */
+  /** The group name of each client that got no acknowledgement within the last `withinMs` milliseconds. */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** The groups of the clients that got no acknowledgement for any write that they sent after `moment`. */
+  /** The group name of each client that got no acknowledgement for any write sent after `moment`. */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

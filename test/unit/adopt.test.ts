@@ -14,7 +14,7 @@ const healthy: Entitlement = {
   entitled: new Map([['pg02', 1n]]),
 };
 
-/** If the record of who may be promoted is lost or outdated, `pgcm adopt NODE` writes a new record. */
+/** A record in etcd says who may be promoted. If it is lost or outdated, `pgcm adopt NODE` writes a new one. */
 describe('pgcm adopt', () => {
   let manager: FakeManager;
   let store: FakeEntitlements;
@@ -92,7 +92,7 @@ describe('pgcm adopt', () => {
     assert.deepEqual(store.record, healthy);
   });
 
-  it('refuses if the given node is not this node, if the data belongs to another cluster, or if there is no quorum', async () => {
+  it('refuses if NODE is not the local node, if the data belongs to another cluster, or if there is no quorum', async () => {
     await refuses({ node: 'pg02' }, /this node is pg01, not pg02/);
     await refuses(
       { seen: () => Promise.resolve({ system: '1', timeline: 1, counter: 1 }) },

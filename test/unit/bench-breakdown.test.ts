@@ -9,7 +9,7 @@ import { complaintsIn } from '../../bench/proxies.js';
 import type { Ack } from '../../bench/records.js';
 import type { SwitchResult } from '../../bench/switch.js';
 
-/** The same moment as a date and as a time of machineClock(). All times below are relative to this moment. */
+/** `date` (wall clock) and `zero` (machineClock) are the same moment. All times below are relative to this moment. */
 const date = Date.now();
 const zero = onMachineClock(date);
 

@@ -56,7 +56,7 @@ describe('the figures for the loss of a primary', () => {
     );
   });
 
-  it('count acknowledged writes that are missing, and failed writes that exist', () => {
+  it('count acknowledged writes that are missing, and writes that were committed despite an error', () => {
     const { lost, doubt, errors } = lossFigures(loss({ present: new Set([1, 3, 4, 5]) }));
     assert.deepEqual({ lost, doubt, errors }, { lost: 1, doubt: 1, errors: 1 });
   });

@@ -49,14 +49,14 @@ test('the rate is the rate of the slowest client, even if this client wrote noth
   assert.equal(slowestRate(acks, [0, 1, 2], { from: 0, to: 400 }), 0);
 });
 
-test('a write is lost if it was acknowledged but is missing; a write is in doubt if it failed but exists', () => {
+test('an acknowledged write is lost if its row is missing; a failed write is in doubt if its row exists', () => {
   const acks = [ack(1, { id: 1 }), ack(2, { id: 2 })];
   const failures = [failure(3), failure(4), failure()];
   assert.deepEqual(lostAndDoubt(acks, failures, new Set([1, 3])), { lost: [2], doubt: [3] });
   assert.deepEqual(lostAndDoubt(acks, failures, new Set()), { lost: [1, 2], doubt: [] });
 });
 
-test('the spread is calculated for an odd and for an even number of values', () => {
+test('minimum, median and maximum are calculated for an odd and for an even number of values', () => {
   assert.deepEqual(spread([30, 10, 20.4]), { min: 10, median: 20, max: 30 });
   assert.deepEqual(spread([40, 10, 20, 30]), { min: 10, median: 25, max: 40 });
   assert.throws(() => spread([]), /at least one/);

@@ -31,7 +31,7 @@ let paused: Set<string>;
 let moves: string[];
 /** The nodes and proxies that do not answer. */
 let away: Set<string>;
-/** If true, the nodes answer that they have cancelled a move, but they have not cancelled it. */
+/** If true, the nodes only pretend to cancel a request to move the primary. */
 let deaf: boolean;
 /** Called when a node is asked to cancel a move. */
 let onUnmigrate: () => void | Promise<void>;

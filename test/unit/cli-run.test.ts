@@ -233,7 +233,7 @@ describe('an error of a command', () => {
     assert.deepEqual([status, stderr], [1, 'pgcm: asking etcd: connection refused\n']);
   });
 
-  it('ends pgcm with status 2 if it is about wrong options, and with the status of the signal if it is an interrupt', async () => {
+  it('ends pgcm with status 2 for wrong options, and with 128 plus the signal number for an interrupt', async () => {
     assert.equal((await failing(new PgcmError('usage', 'x'))).status, 2);
     const { status, stderr } = await failing(new Interrupted('SIGTERM'));
     assert.deepEqual([status, stderr], [143, 'pgcm: interrupted by SIGTERM\n']);

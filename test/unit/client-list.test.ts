@@ -14,7 +14,7 @@ describe('the list of clients for PgBouncer', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-clients-'));
   after(() => rmSync(folder, { recursive: true }));
 
-  it('contains the admin of PgBouncer and the roles of PostgreSQL. PgBouncer reads it after a change', async () => {
+  it('contains the PgBouncer admin and the PostgreSQL roles. PgBouncer reloads the list after a change', async () => {
     const file = join(folder, 'userlist.txt');
     const stop = new AbortController();
     const bouncer = new FakeBouncer();

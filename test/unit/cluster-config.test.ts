@@ -88,7 +88,7 @@ describe('cluster-config', () => {
       assert.equal(patient.operations['start 0s']?.['timeout'], '3601s');
     });
 
-    it(`${tool}: passes only those options to the agent that it needs without supervise`, async () => {
+    it(`${tool}: gives the agent only the options that it needs while supervise is not running`, async () => {
       const options = { ...playground, 'agent-socket': '/run/other/socket' };
       assert.deepEqual(meaningOf(tool, await rendered(tool, options)).parameters, {
         ...{ pgdata: '/var/lib/postgresql/15/main', socket: '/run/other/socket', rebuild: 'no' },

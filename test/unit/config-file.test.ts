@@ -103,7 +103,7 @@ describe('writing the config file', () => {
     assert.deepEqual(readdirSync(folder).sort(), [busy, 'pgbouncer.ini', ...others].sort());
   });
 
-  it('does not claim that the old file stays if only an old temporary file could not be deleted', async () => {
+  it('does not report "the old file stays in place" if only the removal of a temporary file failed', async () => {
     writeFileSync(file, 'old');
     mkdirSync(join(folder, `.pgbouncer.ini.pgcm-${spawnSync('true').pid}-1`));
     const message = /has the right content, but deleting old temporary files beside it failed/;
@@ -215,7 +215,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('includes a read-only database in a pause only if its clients may be on the primary', async () => {
+  it('includes a read-only database in a pause only if that database may point to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(
@@ -303,7 +303,7 @@ describe('the databases of an ini file', () => {
     assert.deepEqual(withoutHost(ini.replaceAll(/^ +/gm, '')), ['a', 'b', 'c', 'd', 'g']);
   });
 
-  it('can include a line for all other databases', () => {
+  it('can include the wildcard entry *', () => {
     assert.deepEqual(leads('[databases]\n* = host=10.0.0.1\n')['otherwise'], '10.0.0.1');
     assert.deepEqual(leads('[databases]\n* = host=10.0.0.2\n')['otherwise'], undefined);
   });

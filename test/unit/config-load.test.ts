@@ -68,7 +68,7 @@ describe('the sources of an option', () => {
 });
 
 describe('mistakes in the configuration', () => {
-  it('are reported all at once, each with its place', async () => {
+  it('are reported all at once, each with its location', async () => {
     const problems = await problemsOf({
       command: 'proxy',
       problems: ['--etcd-tiemout: no such option'],
@@ -271,7 +271,7 @@ describe('relations between options', () => {
     assert.equal(await warned({}), '');
   });
 
-  it('pair each socket folder of PgBouncer with the port at the same place in its list; a single folder belongs to all ports, and a single port to all folders', () => {
+  it('pair PgBouncer socket folders and ports by position; a single folder or port applies to all pairs', () => {
     const pair = (dirs: string[], ports: number[]): unknown =>
       pgbouncerSockets({ 'pgbouncer-socket-dir': dirs, 'pgbouncer-port': ports });
     assert.deepEqual(pair(['/a'], [1, 2]), [
@@ -290,7 +290,7 @@ describe('relations between options', () => {
   });
 });
 
-describe('files that options name', () => {
+describe('password files and TLS files', () => {
   const password = (content: string, mode?: number): string => temporaryFile(content, mode);
 
   it('contain the password on their first line', async () => {
@@ -382,7 +382,7 @@ describe('files that options name', () => {
   });
 });
 
-describe('who may use the failover API', () => {
+describe('access control for the failover API', () => {
   const supervise = (flags: Partial<Record<OptionName, string>>): Promise<readonly string[]> =>
     problemsOf({ command: 'supervise', flags });
   const tls = {
@@ -391,7 +391,7 @@ describe('who may use the failover API', () => {
     'api-tls-key': temporaryFile(KEY),
   };
 
-  it('must be configured before supervise listens at an address that other hosts reach', async () => {
+  it('must be configured if supervise listens on an address that other hosts can reach', async () => {
     for (const address of [
       ':8080',
       '0.0.0.0:8080',
@@ -425,12 +425,12 @@ describe('who may use the failover API', () => {
     assert.deepEqual(await problemsOf({}), []);
   });
 
-  it('must be named if certificates are used, and cannot be named without certificates', async () => {
+  it('needs api-operators if certificates are used; api-readers needs certificates', async () => {
     assert.match((await supervise(tls)).join(), /^api-operators is empty.*api-operators = \["\*"\]$/);
     assert.match((await supervise({ 'api-readers': 'x', 'api-insecure': 'true' })).join(), /need api-tls-ca/);
   });
 
-  it('must not depend on a token that is too short or contains non-ASCII characters', async () => {
+  it('refuses a token that is too short or contains non-ASCII characters', async () => {
     const short = /has only 15 characters: use at least 16/;
     assert.match((await supervise({ 'api-token': 'x'.repeat(15) })).join(), short);
     assert.match((await supervise({ 'api-token-file': temporaryFile('x'.repeat(15)) })).join(), short);

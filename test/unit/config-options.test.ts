@@ -240,7 +240,7 @@ describe('the options', () => {
     );
   });
 
-  it('that are timeouts or intervals have a description that says what clients notice', () => {
+  it('describe their effect on clients if they are timeouts or intervals', () => {
     const silent = optionNames
       .filter((name) => declaration(name).kind.label === 'DURATION')
       .filter((name) => !/client|everybody/i.test(declaration(name).explain));
@@ -323,7 +323,7 @@ describe('show-config', () => {
     assert.ok(text.split('\n').every((line) => line.length <= 100));
   });
 
-  it('shows an option without effect as a comment, unless somebody has set it', async () => {
+  it('comments out an obsolete option, unless somebody has set it', async () => {
     const name = 'postgres-master-crm-xpath';
     const shown = showConfig(await load());
     assert.match(shown, new RegExp(`^# ${name} = "//node`, 'm'));

@@ -22,14 +22,14 @@ const uri = (
 };
 
 describe('the connection URI', () => {
-  it('of the primary has all members, the primary first, the synchronous standby next', () => {
+  it('for the primary lists all members: the primary first, then the synchronous standby', () => {
     assert.equal(
       uri(),
       'postgresql://10.77.0.12:5432,10.77.0.11:5432,10.77.0.13:5432/?target_session_attrs=read-write&connect_timeout=3',
     );
   });
 
-  it('of replicas has healthy standbys first, then the primary, and standbys that are down last', () => {
+  it('for replicas lists healthy standbys first, then the primary, then the standbys that are down', () => {
     const whole = topologyOf('pg02');
     const members = whole.members.map((one) => ({ ...one, up: one.name !== 'pg01' }));
     const found = uri({ role: 'replica', port: 5433 }, '10.77.0.12', { ...whole, members });

@@ -30,7 +30,7 @@ describe('the published address', () => {
     assert.equal(wantedPrimary(two, 'pg02', promoted).kind, 'keep');
   });
 
-  it('is the address of this node after this node was promoted, if the old primary is demoted, or offline and not unclean', () => {
+  it('changes to this node after its promotion if the old primary is demoted or cleanly offline', () => {
     const early = { kind: 'primary', name: 'pg02', early: true };
     assert.deepEqual(wantedPrimary(between({ role: 'standby' }), 'pg02', promoted), early);
     assert.deepEqual(wantedPrimary(between({ role: 'stopped' }), 'pg02', promoted), early);

@@ -59,7 +59,7 @@ describe('the record of who may be promoted', () => {
     }
   });
 
-  it('has a new counter after each write, and no claim after the primary has written the record', () => {
+  it('gets a higher counter and loses its claim when the primary writes it', () => {
     const claimed = { ...record, claim: { member: 'pg02', timeline: 6 } };
     assert.deepEqual(entitling(claimed, new Map([['pg01', 1n]])), {
       ...record,

@@ -39,7 +39,7 @@ describe('the text of an error', () => {
     assert.equal(describeError(new TypeError()), 'TypeError');
   });
 
-  it('ends even if the causes form a circle', () => {
+  it('is finite even if the causes form a cycle', () => {
     const a = new Error('a');
     a.cause = new Error('b', { cause: a });
     assert.equal(describeError(a), 'a: b');

@@ -52,7 +52,7 @@ async function lostAfter(lease: Lease, start: number): Promise<number> {
 }
 
 describe('a lease', () => {
-  it('is lost after 90% of its time to live, which counts from the request and not from the answer', async () => {
+  it('is lost after 90% of its TTL, counted from the request and not from the answer', async () => {
     const etcd = new FakeLeases(fails);
     etcd.grantAfter = 1_500;
     const start = performance.now();
@@ -71,7 +71,7 @@ describe('a lease', () => {
     );
   });
 
-  it('lives longer after a successful keep-alive: its time to live counts from the moment when the keep-alive was sent', async () => {
+  it('is extended by a successful keep-alive; the new TTL counts from when the keep-alive was sent', async () => {
     let sent = 0;
     const etcd = new FakeLeases(async (signal) => {
       if (sent > 0) return fails();

@@ -41,7 +41,7 @@ const outcomeOf = async (
   return await view.removeDead(found, forever);
 };
 
-it('a switchover counts as dead if etcd reports for 2 s that its lease has 0 s left, and then that the lease has ended', async () => {
+it('a switchover counts as dead if its lease shows 0 s left for 2 s and then expires', async () => {
   assert.equal(await outcomeOf((elapsed) => (elapsed < 2_000 ? 0 : undefined)), 'removed');
 });
 
@@ -49,7 +49,7 @@ it('a switchover counts as alive if it renews its lease in the last second', asy
   assert.equal(await outcomeOf((elapsed) => (elapsed < 1_500 ? 0 : 9_000)), 'alive');
 });
 
-it('a switchover does not count as alive because a new leader of etcd has extended all leases', async () => {
+it('a dead switchover still counts as dead after a new etcd leader has extended all leases', async () => {
   const left = (elapsed: number): number => (elapsed < 1_000 ? 5_000 - elapsed : 11_000 - elapsed);
   assert.equal(await outcomeOf(left, (elapsed) => (elapsed < 1_000 ? 2n : 3n)), 'removed');
 });

@@ -13,7 +13,7 @@ const kv = (modRevision: bigint): KeyValue => ({
 
 /** A process, such as a proxy, registers by writing its state to its own key in etcd. */
 describe('a registered key', () => {
-  it('must be written at first, and when its value changes', () => {
+  it('must be written once at the start, and again when its value changes', () => {
     const key = new RegisteredKey();
     assert.equal(key.dueIn('a', 0), 0);
     key.wrote('a', 10n);
@@ -21,7 +21,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('b', 0), 0);
   });
 
-  it('need not be written again if the watch reports the last write of pgcm, or reports an earlier value late', () => {
+  it('is not written again if the watch only reports current or earlier writes of this process', () => {
     const key = new RegisteredKey();
     key.see(kv(10n), 10n);
     key.wrote('a', 10n);

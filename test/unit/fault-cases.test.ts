@@ -37,7 +37,7 @@ describe('the fault cases', () => {
     }
   });
 
-  it('have a subset with every victim, both signals and every step', () => {
+  it('cover every victim, both signals and every step, even with --subset', () => {
     for (const victim of victims) {
       for (const signal of signals) {
         const found = subset.some((one) => one.victim === victim && one.signal === signal);

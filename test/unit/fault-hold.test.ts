@@ -16,7 +16,7 @@ const file = join(folder, 'hold');
  * `npm run test:faults` makes a step of a switchover wait until the test has killed or frozen a process. The step waits
  * as long as a certain file exists. test/faults/hold.ts explains the moments `begin`, `answer` and `end`.
  */
-describe('a step that a test makes wait', () => {
+describe('a switchover step that is blocked by a test', () => {
   let done: string[] = [];
   let held = 0;
   const context = {
@@ -74,7 +74,7 @@ describe('a step that a test makes wait', () => {
     assert.ok(existsSync(file));
   });
 
-  it('must be a step of a switchover', () => {
+  it('is refused if the switchover has no step of that name', () => {
     const hold = { step: 'nothing', point: 'begin', file, tell: () => undefined } as const;
     assert.throws(() => heldSteps([migrate], hold), /no step 'nothing'/);
   });

@@ -50,7 +50,7 @@ describe('what a switchover reports about itself', () => {
     it(`is wrong: ${what}`, () => assert.match(found.join('; '), expected));
   }
 
-  it('is true without a report if the command could not write one', () => {
+  it('may lack the report if the command could not write one', () => {
     assert.deepEqual(contradictions(6, 6, undefined, false), []);
   });
 });

@@ -427,6 +427,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
 };
 
 for (const [family, cases] of Object.entries(families)) {
+  /** A finding is a problem or a notice from the checks that run before a switchover. */
   describe(`findings about ${family}`, () => {
     for (const { what, change, options, finds } of cases) {
       it(what, async () => {
@@ -503,7 +504,7 @@ describe('findings', () => {
     }
   });
 
-  it('the lock of a dead switchover ends after 60 s for pgsql-cluster-manager, and after 10 s for pgcm', async () => {
+  it('the advice says when an abandoned lock expires: 60 s for pgsql-cluster-manager, 10 s for pgcm', async () => {
     const { facts, options } = await healthyFacts();
     const holder = { id: 'other', host: 'ops1', pid: 7, since: '2026-01-01T00:00:00Z' };
     for (const [who, seconds] of [
@@ -532,7 +533,7 @@ describe('findings', () => {
     assert.match(describeWeighed(blocker, false), /^overridable: .*SELECT 1; forbids: pg03: .*terminate/);
   });
 
-  it('one earlier switchover that moved the primary is enough to show how long clients wait, even if its clean-up failed', async () => {
+  it('one earlier move of the primary is enough to predict the pause, even if its clean-up failed', async () => {
     const { facts, options } = await healthyFacts();
     const refused = reportOf('refused', {
       status: 3,
@@ -555,7 +556,7 @@ describe('findings', () => {
     assert.deepEqual(kinds, ['etcd-silent']);
   });
 
-  it('a node without quorum is reported once, in the words of its cluster manager if there are any', async () => {
+  it('a node without quorum is reported once, preferably with the message of its cluster manager', async () => {
     const { facts, options } = await healthyFacts();
     const obstacle = { kind: 'no-quorum', text: 'etcd has no majority', wayOut: 'start etcd' };
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));

@@ -32,7 +32,7 @@ class FakeFeed implements HistoryFeed {
   }
 }
 
-describe('the count of switchovers', () => {
+describe('the metric that counts switchovers', () => {
   let feed: FakeFeed;
   let log: FakeLog;
   let watch: HistoryWatch;

@@ -78,7 +78,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     lost = false;
     start(60_000);
     routed(old, 1n);
-    // The probe has worked once. From now on, a failed probe counts.
+    // Wait for one successful probe. Before that, a failed probe does not start a hold.
     await eventually(() => asked.length > 0);
   });
   afterEach(async () => {
@@ -194,7 +194,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   for (const reason of ['request:1', 'api'] as const) {
-    it(`closes no connections after a switchover, but closes them after the next loss (reason of the pause: ${reason})`, async () => {
+    it(`keeps connections in a switchover, but closes them in a later failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
       // The second switchover begins before the probe of the new primary has ended.
       if (reason !== 'api') findings.set(next, 'hangs');
@@ -233,7 +233,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     );
   });
 
-  it('does not end the hold if a login works while the primary is still published as lost', async () => {
+  it('keeps the hold while etcd shows the primary as lost, even if a login works', async () => {
     findings.set(old, { kind: 'gone', why: 'refused' });
     lost = true;
     await eventually(isHeld);
@@ -244,7 +244,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(() => !isHeld());
   });
 
-  it('does not hold clients if the primary accepts logins, although it is published as lost', async () => {
+  it('starts no hold while the primary accepts logins, even if etcd shows it as lost', async () => {
     findings.set(old, { kind: 'accepts' });
     lost = true;
     watch.probeNow();

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { monotonic } from '../../src/util/clock.js';
 import { untilIdle } from '../../src/util/idle.js';
 
-/** Keeps the event loop busy for this number of turns. */
+/** Keeps the event loop busy for `turns` iterations of `ms` milliseconds each. */
 function work(turns: number, ms: number): { readonly left: () => number } {
   let left = turns;
   const turn = (): void => {

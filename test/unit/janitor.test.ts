@@ -16,7 +16,7 @@ const held = (id: string | undefined): FoundLock => ({
 
 /**
  * A switchover requests that the cluster manager moves the primary. If the switchover dies, its request must be
- * withdrawn. The switchovers of pgsql-cluster-manager are unnamed: their lock and their requests contain no name.
+ * withdrawn. The older tool pgsql-cluster-manager puts no name in its lock and its requests, so they are "unnamed".
  */
 describe('the service that withdraws the requests of dead switchovers', () => {
   let manager: FakeManager;

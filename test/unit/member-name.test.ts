@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { memberName } from '../../src/cli/native.js';
 
-it('without member-name, a member has the short name of its host, or the full name if cluster-members contains it', () => {
+it('member-name defaults to the short host name, or to the full name if cluster-members lists the full name', () => {
   const name = (members: readonly string[], given = ''): string =>
     memberName({ 'member-name': given, 'cluster-members': members }, 'pg01.example.com');
   assert.equal(name([]), 'pg01');

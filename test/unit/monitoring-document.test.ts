@@ -39,7 +39,7 @@ describe('the documentation of the metrics', () => {
     }
   });
 
-  it('needs all markers for the generated part', () => {
+  it('cannot be updated if the markers around the generated table are missing', () => {
     assert.throws(() => withMetricsTable('# x'), /metrics:start/);
   });
 });

@@ -20,6 +20,7 @@ const standby: View = {
   ...{ primary: 'works', stream: 'fits', isPromotable: true, isClaimed: false, isRequested: false },
 };
 
+/** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('the loop that runs PostgreSQL', () => {
   let did: string[];
   let reports: string[];
@@ -152,7 +153,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(reports.includes('copying the data of pg01: 50 % of 100 MB'));
   });
 
-  it('the loop shows that it works, also while pg_rewind takes long', async () => {
+  it('the loop keeps sending heartbeats, even during a long pg_rewind', async () => {
     const before = turns;
     await eventually(() => turns > before);
     rewinding = new Promise((resolve) => (rewound = resolve));
@@ -175,7 +176,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('promote 4'));
   });
 
-  it('while clients wait for another member, this member does nothing, but not for long', async () => {
+  it('during a switchover to another member, this member postpones its own work for a limited time', async () => {
     const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
     requests(move);
     view = { ...standby, stream: 'differs' };
@@ -199,7 +200,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.deepEqual(did, []);
   });
 
-  it('a promotion is not reported while it is quick', async () => {
+  it('a quick promotion does not appear in the status reports of the member', async () => {
     const before = reports.length;
     await becomes({ isRequested: true });
     assert.ok(!reports.slice(before).some((text) => text.includes('requested a switchover')));

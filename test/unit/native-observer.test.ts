@@ -34,7 +34,7 @@ const blank = {
   ...{ position: 0n, asks: 0, answers: 0 },
 };
 
-/** The member pg01 or pg02, with a simulated PostgreSQL and etcd. Tells what this member finds and decides. */
+/** The member pg01 or pg02, with a simulated PostgreSQL and etcd. Tests can read what it observes and decides. */
 class Host {
   state: ServerState = running;
   role: LocalRole = primary;
@@ -137,6 +137,10 @@ const listed = (name: string, port: number): ListedMember => ({
   address: parseAddress('127.0.0.1'),
 });
 
+/**
+ * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
+ * member reserves a new timeline number in the record. This is called a claim.
+ */
 describe('what a member finds out before it decides', () => {
   describe('on the primary', () => {
     let host: Host;
@@ -152,7 +156,7 @@ describe('what a member finds out before it decides', () => {
       assert.deepEqual([state, timeline, isKnown], ['primary', 3, true]);
     });
 
-    it('if PostgreSQL has not answered since pgcm was started, the member counts as a possible primary for hang-timeout', async () => {
+    it('after pgcm starts, an unresponsive PostgreSQL counts as a possible primary until hang-timeout', async () => {
       host.role = silent;
       assert.equal(await host.decides(), 'starting');
       assert.equal((await host.look()).isKnown, false);
@@ -176,7 +180,7 @@ describe('what a member finds out before it decides', () => {
       assert.equal(await host.decides(), 'unconfirmed');
     });
 
-    it('if etcd does not answer, the primary stops only if a standby that may be promoted does not stream', async () => {
+    it('without etcd, the primary keeps running as long as all promotable standbys stream from it', async () => {
       assert.equal(await host.decides(), 'primary');
       assert.equal(host.observer.isSure, true);
       host.etcdHeard = false;
@@ -202,7 +206,7 @@ describe('what a member finds out before it decides', () => {
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('the primary counts as lost if its host is silent, or if pgcm there reports that PostgreSQL is no primary', async () => {
+    it('the primary counts as lost if its host does not answer, or reports that it runs no primary', async () => {
       host.host = 'silent';
       assert.equal(await host.decides(), 'lost');
       host.isAnswered = true;
@@ -223,7 +227,7 @@ describe('what a member finds out before it decides', () => {
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('if pgcm is down on the host of the primary, the primary is lost only if PostgreSQL is down or frozen there', async () => {
+    it('without pgcm on its host, the primary counts as lost only if PostgreSQL is down or frozen', async () => {
       host.tells({ reports: [] });
       assert.equal(await host.decides(), 'standby');
       host.role = { ...standby, receives: false };

@@ -8,6 +8,7 @@ import { sleep } from '../../src/util/deadline.js';
 
 const never = new AbortController().signal;
 
+/** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('asking the other members for the newest record', () => {
   const address = parseAddress('10.0.0.1');
   const members = ['pg01', 'pg02'].map((name) => ({ name, host: name, address, port: 5432, api: '' }));
@@ -24,7 +25,7 @@ describe('asking the other members for the newest record', () => {
       },
     });
 
-  it('waits for a slow member, also if pgcm here has just started', async () => {
+  it('waits for a slow member, even if the local pgcm has just started', async () => {
     const asking = peers(() => 300, () => true); // oxfmt-ignore
     assert.deepEqual(await asking.newestSeen(never), newer);
   });
@@ -39,7 +40,7 @@ describe('asking the other members for the newest record', () => {
 });
 
 describe('asking the primary through etcd, because its host does not answer', () => {
-  it('the primary answers the newest question, and is not lost while its report stays', () => {
+  it('the primary answers each new question; its answer counts only while its status report is in etcd', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

@@ -16,6 +16,10 @@ const record: Entitlement = {
   ]),
 };
 
+/**
+ * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
+ * member claims (reserves) a new timeline number in the record. Afterwards, it confirms the promotion there.
+ */
 describe('the promotion of a member', () => {
   let store: FakeEntitlements;
   let did: string[];
@@ -54,7 +58,7 @@ describe('the promotion of a member', () => {
   const promote = () => becomePrimary(options, undefined, never);
   const steps = (): readonly string[] => did.filter((step) => /^(claim|promote|confirm|stop)/.test(step));
 
-  it('clients get answers only after the record confirms the new primary', async () => {
+  it('commits are acknowledged only after the record confirms the new primary', async () => {
     postgres.onNames = () => assert.equal(store.record.primary, 'pg02');
     assert.equal((await promote()).timeline, 5);
     assert.deepEqual(steps(), ['claim 5', 'promote 5', 'confirm']);
@@ -84,14 +88,14 @@ describe('the promotion of a member', () => {
     assert.equal(postgres.holder, undefined);
   });
 
-  it('a lost answer of etcd does not prevent the confirmation', async () => {
+  it('the promotion is confirmed even if the answer from etcd is lost', async () => {
     onPromote = () => store.fates.push('doubt-made');
     assert.equal((await promote()).timeline, 5);
     assert.equal(store.record.primary, 'pg02');
     assert.equal(postgres.names, '');
   });
 
-  it('if another member claims a timeline during the promotion, PostgreSQL stops, and has acknowledged no commit', async () => {
+  it('PostgreSQL stops without acknowledging a commit if another member claims a timeline meanwhile', async () => {
     onPromote = () =>
       store.put({ ...store.record, counter: 9, claim: { member: 'pg03', timeline: 6 }, highest: 6 });
     await assert.rejects(promote(), /pg02 was not promoted to timeline 5.*now names pg03/);

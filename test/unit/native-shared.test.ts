@@ -8,6 +8,10 @@ const record: Entitlement = {
   entitled: new Map([['pg01', 0x100n]]),
 };
 
+/**
+ * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
+ * member reserves a new timeline number in the record. This is called a claim.
+ */
 describe('what a member knows from etcd', () => {
   let now: number;
   let stored: SeenRecord | undefined;

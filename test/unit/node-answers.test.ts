@@ -69,13 +69,13 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().sync(MEGABYTE), /not in recovery/);
   });
 
-  it('an old primary that still runs is not the primary, because the route leads to another node', () => {
+  it('a running old primary fails the primary check if the route leads to another node', () => {
     known.published = leadsTo('10.77.0.12');
     isNo(known.answers().primary(), /leads to 10\.77\.0\.12, not to 10\.77\.0\.11/);
     isNo(known.answers().readOnly(MEGABYTE), /leads to 10\.77\.0\.12.*not a usable replica/);
   });
 
-  it('an old primary that cannot reach etcd is not the primary, because the cluster manager shows another node', () => {
+  it('an old primary without etcd fails the primary check if the cluster manager shows another primary', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     isNo(known.answers().primary(), /cluster manager's primary is pg02/);
     known.look = { ...healthyTopology(), primary: { kind: 'several', names: ['pg01', 'pg02'] } };
@@ -88,12 +88,12 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().ready(), /no quorum/);
   });
 
-  it('after a promotion is published, the new primary counts as the primary, even if the cluster manager shows no primary yet', () => {
+  it('a newly published primary passes the primary check even if the cluster manager shows no primary yet', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'none', why: 'nobody is promoted' } };
     isYes(known.answers().primary(), /primary at/);
   });
 
-  it('after a promotion is confirmed in etcd, the new primary counts as the primary, even if the cluster manager still shows the old one', () => {
+  it('a primary confirmed in etcd passes the primary check even if the cluster manager still shows the old one', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     known.isConfirmed = true;
     isYes(known.answers().primary(), /primary at/);

@@ -213,7 +213,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal((await unhealthy()).length, 3);
   });
 
-  it('refuses a pause or a move that names no switchover, unless pgsql-cluster-manager holds the lock', async () => {
+  it('refuses a pause or move without a switchover id, unless pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
       () => node.migrate(undefined, undefined, never),
@@ -305,7 +305,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(manager.looks, 1);
   });
 
-  it('before it refuses a move, asks the cluster manager for a new answer, because the known answer may be older than the last failover', async () => {
+  it('asks the cluster manager again before it refuses a move, because the cached answer may be outdated', async () => {
     const before = healthyTopology();
     const pg03 = [sender('pg03')];
     postgres.found = { ...postgres.found, senders: pg03 };

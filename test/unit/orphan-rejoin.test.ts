@@ -13,7 +13,7 @@ import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
 
 /** The old primary pg01 is down, and pg02 is the new primary. */
-describe('the rejoin of an old primary after its switchover has died', () => {
+describe('the rejoin of an old primary as a standby after `pgcm failover` has died', () => {
   let owner: FoundLock | undefined;
   let history: FakeHistory;
   let state: 'primary' | 'standby' | 'down';

@@ -75,7 +75,7 @@ describe('the resource agent of PostgreSQL on its node', () => {
     );
   });
 
-  it('the commands for the administrator do the same as a rejoin. If tmpdir is not set, the lock file is in the default folder of the agent', async () => {
+  it('the manual commands do the same as a rejoin. Without tmpdir, the lock file is in the default folder', async () => {
     assert.deepEqual(await agent.commands(mon(), 'pg01', never), [`rm -f ${folder}/PGSQL.lock`, cleanup]);
     parameters = {};
     assert.equal(await agent.lockFile(mon(), never), '/var/lib/pgsql/tmp/PGSQL.lock');

@@ -78,7 +78,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     await assert.rejects(moves.ask('pg03', first, never), (e) => hasCode(e, 'conflict'));
   });
 
-  it('removes the constraint of one switchover, or all constraints of pgcm, but none of an administrator', async () => {
+  it('removes the constraint of one switchover or all switchovers, and keeps those of an administrator', async () => {
     const cib = new FakeCib();
     for (const [xml] of operators.matchAll(/<rsc_location [^>]*\/>|<rsc_location [\s\S]*?<\/rsc_location>/g))
       cib.elements.set(idOf(xml), xml);
@@ -180,7 +180,7 @@ describe('the parser for constraints of Pacemaker', () => {
     ]);
   });
 
-  it('reads sets and patterns of resources. Ignores the end date of a rule if another condition can keep the rule in effect after this date', () => {
+  it('reads resource sets and patterns, and ignores the end date in a rule with boolean-op="or"', () => {
     const [set, pattern, either] = parseConstraints(
       `<constraints>
         <rsc_location id="a" score="-INFINITY" node="pg01"><resource_set id="s"><resource_ref id="x"/><resource_ref id="y"/></resource_set><resource_set id="t"/></rsc_location>

@@ -187,7 +187,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       );
   });
 
-  it('a constraint is reported if its id begins like an id of pgcm, but is not a valid id of pgcm', () => {
+  it('a constraint is reported if its id begins with pgcm-move-, but the rest is not a valid switchover id', () => {
     const one = 'id="pgcm-move-ä" rsc="msPostgresql" role="Promoted" node="pg01" score="INFINITY"';
     assert.equal(only({ constraints: location(one) }).kind, 'preference');
   });

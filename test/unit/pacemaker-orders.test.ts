@@ -15,7 +15,7 @@ import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
 /** The resource agent sends its requests to a real socket. PostgreSQL and the control loop are simulated. */
-describe('the orders of Pacemaker', () => {
+describe('the actions that Pacemaker requests through the resource agent', () => {
   const primary: LocalView = { state: 'primary', timeline: 3, streams: false, position: 0n, isKnown: true };
   let folder: string;
   let ending: AbortController;
@@ -63,7 +63,7 @@ describe('the orders of Pacemaker', () => {
     rmSync(folder, { recursive: true });
   });
 
-  /** What the resource agent receives. Empty: pgcm has closed the connection without an answer. */
+  /** Returns the answer that the resource agent receives, or '' if pgcm closes the connection without an answer. */
   const ask = async (action: string, node = 'pg01'): Promise<string> => {
     const socket = connect(join(folder, 'socket')).setEncoding('utf8');
     socket.write(`${action}\nOCF_RESKEY_CRM_meta_on_node=${node}\n\n`);
@@ -75,7 +75,7 @@ describe('the orders of Pacemaker', () => {
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('if pgcm ends during an order, the agent gets no answer, because an answer would be a failure', async () => {
+  it('if pgcm exits during an action, it sends no error, because Pacemaker would count a failure', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);
@@ -83,7 +83,7 @@ describe('the orders of Pacemaker', () => {
     assert.deepEqual(await answers, ['', '']);
   });
 
-  it('another name of this node prevents a promotion. But Pacemaker can still stop PostgreSQL, and learns whether it runs', async () => {
+  it('if the Pacemaker node name differs from member-name, start and promote fail, but monitor and stop work', async () => {
     report({});
     for (const action of ['start', 'promote', 'validate-all']) {
       assert.match(await ask(action, 'pg01.example.com'), /^1\n.*set member-name = "pg01.example.com"/);

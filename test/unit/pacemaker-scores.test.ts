@@ -16,6 +16,7 @@ const record: Entitlement = {
   ]),
 };
 
+/** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('the score with which Pacemaker chooses the next primary', () => {
   const score = (
     { state = 'standby', timeline = 0, streams = false }: Partial<Situation['local']>,
@@ -27,16 +28,16 @@ describe('the score with which Pacemaker chooses the next primary', () => {
       ...more,
     })?.score;
 
-  it('the confirmed primary has the highest score, and every other primary is replaced', () => {
+  it('the primary that the record confirms has the highest score; any other primary gets -INFINITY', () => {
     const primary = { state: 'primary', timeline: 3 } as const;
     assert.equal(score(primary, { member: 'pg01' }), 1_003);
     assert.equal(score(primary), '-INFINITY');
     assert.equal(score({ ...primary, timeline: 4 }, { member: 'pg01' }), '-INFINITY');
-    // Without a record, nobody could replace it.
+    // Without a record, no other member can be promoted. So the score of the primary does not change.
     assert.equal(score(primary, { record: undefined }), undefined);
   });
 
-  it('only a member that has every acknowledged commit may be promoted. One that streams is better', () => {
+  it('only a member with every acknowledged commit may be promoted; a streaming standby scores higher', () => {
     assert.equal(score({ streams: true }), 100);
     assert.equal(score({}), 90);
     assert.equal(score({}, { member: 'pg01', hasSuccessor: true }), 80);
@@ -70,7 +71,7 @@ describe('the first record of who may be promoted', () => {
     return { why, entitled: reading.kind === 'record' ? [...reading.record.entitled.keys()] : [] };
   };
 
-  it('names only the member with the most WAL, or the first one by name', async () => {
+  it('names only the member with the most WAL; in a tie, the first name in alphabetical order wins', async () => {
     const newer = { pg01: { position: 9n }, pg02: { timeline: 3 }, pg03: {} };
     assert.deepEqual((await create(newer, 'pg02')).entitled, ['pg02']);
     assert.deepEqual((await create(newer, 'pg01')).entitled, []);
@@ -92,7 +93,7 @@ describe('the first record of who may be promoted', () => {
   });
 });
 
-it('the order of the resource agent contains the parameters of the resource, also if a value contains =', () => {
+it('the resource parameters are parsed from a request of the resource agent, even if a value contains =', () => {
   const lines = ['OCF_RESOURCE_INSTANCE=pgsql:0', 'OCF_RESKEY_conninfo_opt=sslmode=require a=b'];
   const meta = [
     'OCF_RESKEY_CRM_meta_on_node=pg01',

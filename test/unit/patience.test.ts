@@ -28,7 +28,7 @@ describe('a timer for answers from other hosts', () => {
     assert.equal(came, 0);
   });
 
-  it('after the process was blocked, fires only after the process has read the data that has arrived', async () => {
+  it('lets a process that was blocked read the pending answers first, and fires only then', async () => {
     const server = createServer((socket) => socket.write('here'));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const socket: Socket = connect((server.address() as AddressInfo).port, '127.0.0.1');

@@ -25,7 +25,7 @@ describe('Patroni', () => {
   });
   afterEach(() => fake.stop());
 
-  /** Follows the cluster during `work`. */
+  /** Watches the state of the cluster while `work` runs. */
   const following = async (work: (attempts: ViewAttempt[]) => Promise<void>): Promise<void> => {
     const attempts: ViewAttempt[] = [];
     const stop = new AbortController();
@@ -83,7 +83,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('if the leader does not answer, does not report that the primary is gone, because perhaps only this host is cut off', async () => {
+  it('does not report an unreachable leader as gone, because this host may be the one that is cut off', async () => {
     await following(async (attempts) => {
       await eventually(() => primaryIn(attempts.at(-1)) === 'pg01');
       fake.member('pg01').isSilent = true;
@@ -136,7 +136,7 @@ describe('Patroni', () => {
       });
     }
 
-    it('of one member do not hide the other members', async () => {
+    it('a bad answer from one member does not hide the other members', async () => {
       fake.answer = (member) => (member === 'pg03' ? [200, '{"state": 7}'] : undefined);
       const { primary, members } = (await manager.look(never)).topology;
       assert.deepEqual(primary, { kind: 'one', name: 'pg01' });
@@ -231,7 +231,7 @@ describe('Patroni', () => {
         await eventually(() => end !== undefined);
       });
 
-      /** Checks that the withdrawal of the request ends only after `event`. */
+      /** Cancels the switchover, and checks that the call returns only after `event`. */
       const withdrawnAfter = async (event: () => void): Promise<void> => {
         let isDone = false;
         const done = other.cancelSwitchover(id, never).then(() => (isDone = true));
@@ -243,16 +243,16 @@ describe('Patroni', () => {
         await done;
       };
 
-      it('a withdrawal of the request does not end before there is a new primary', () =>
+      it('cancelSwitchover() waits until there is a new primary', () =>
         withdrawnAfter(() => {
           fake.promote('pg02');
           end?.();
         }));
 
-      it('if there is no new primary, a withdrawal of the request does not end before Patroni has dropped the request', () =>
+      it('without a new primary, cancelSwitchover() waits until Patroni has dropped the request', () =>
         withdrawnAfter(() => end?.()));
 
-      it('if the old primary does not answer, a withdrawal of the request does not end, because Patroni may still move the primary', async () => {
+      it('cancelSwitchover() waits while the old primary is unreachable, because Patroni may still switch over', async () => {
         fake.member('pg01').isSilent = true;
         const limit = AbortSignal.timeout(1_500);
         await assert.rejects(other.cancelSwitchover(id, limit));
@@ -291,7 +291,7 @@ describe('Patroni', () => {
     assert.deepEqual(fake.changes, []);
   });
 
-  describe('obstacles', () => {
+  describe('obstacles to a switchover', () => {
     const kinds = async (): Promise<readonly string[]> =>
       (await manager.inspect(never)).obstacles.map(({ kind, weight = 'forbids' }) => `${weight} ${kind}`);
 

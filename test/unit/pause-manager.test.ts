@@ -19,7 +19,7 @@ function leading(host: string): readonly BouncerDatabase[] {
   return [{ name: 'app', host, port: 5432, paused: false }];
 }
 
-test('no database leads to an unknown primary, not even a database that uses a unix socket', () => {
+test('if the primary is unknown, no database matches it, not even one that has no host (unix socket)', () => {
   const local = { name: 'local', host: undefined, port: 5432, paused: false };
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
@@ -127,7 +127,7 @@ describe('the pause manager', () => {
     await eventually(() => paused().every((p) => !p));
   });
 
-  it('if the caller names a target, resumes only after every PgBouncer leads to that target', async () => {
+  it('if the caller names a target (the new primary), resumes only after every PgBouncer points to it', async () => {
     await pause(1_000, 10_000);
     const resumed = pauses.resume(target, 10_000, never);
     for (const bouncer of bouncers) {
@@ -241,7 +241,7 @@ describe('the pause manager', () => {
     await eventually(() => !pauses.paused);
   });
 
-  it('resumes on the target, although some databases always lead to the old primary', async () => {
+  it('resumes on the new primary even if some databases are hard-coded to the old primary', async () => {
     const fixed = { name: 'pg01_direct', host: old, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -256,7 +256,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause if the only database that leads to the target has always led to the target', async () => {
+  it('keeps the pause if only a hard-coded database points to the new primary', async () => {
     const fixed = { name: 'pg02_direct', host: target, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -267,7 +267,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [true, true]);
   });
 
-  it('resumes a PgBouncer whose only entry is * and that has no clients, although this PgBouncer shows no databases', async () => {
+  it('resumes an idle PgBouncer that lists no databases because its only entry is *', async () => {
     for (const bouncer of bouncers) {
       bouncer.file = () => [];
       await bouncer.reload(never);
@@ -304,7 +304,7 @@ describe('the pause manager', () => {
     assert.deepEqual(pauses.status.value.reasons, []);
   });
 
-  it('ends the pause for each reason when that reason expires', async () => {
+  it('lets each reason for a pause expire separately', async () => {
     await hold('request:a', 500);
     await hold('request:b', 1_500);
     await eventually(() => log.of(events.pgbouncerPauseExpired).length === 1);
@@ -353,7 +353,7 @@ describe('the pause manager', () => {
     });
   }
 
-  it('logs once that another program has paused a PgBouncer, and pauses the PgBouncer when that program resumes it', async () => {
+  it('logs once that another program has paused PgBouncer, and sends its own PAUSE after that pause ends', async () => {
     scope = ['app'];
     // The supervise of pgsql-cluster-manager pauses PgBouncer in this way.
     await bouncers[0].pause('all', never);

@@ -4,7 +4,7 @@ import { readNative } from '../../playground/clusters/native.js';
 import { parseCrmMon } from '../../playground/clusters/pacemaker.js';
 import { readPatroni } from '../../playground/clusters/patroni.js';
 
-test('the primary is found even if an instance that runs nowhere is listed first', () => {
+test('the primary is found even if a stopped instance is listed first', () => {
   const view = parseCrmMon(`<pacemaker-result>
     <summary><current_dc present="true" name="pg03" with_quorum="true"/></summary>
     <nodes><node name="pg01" online="true"/><node name="pg02" online="true"/><node name="pg03" online="false"/></nodes>
@@ -61,7 +61,7 @@ test('if Patroni does not answer or cannot reach etcd, neither the primary nor t
   }
 });
 
-test('if pgcm runs PostgreSQL, the primary is the member that the record names, and that is a primary', () => {
+test('if pgcm runs PostgreSQL, a member counts as primary only if the record in etcd and its own report say so', () => {
   const response = (...values: readonly object[]): object => ({
     response_range: {
       kvs: values.map((one) => ({ value: Buffer.from(JSON.stringify(one)).toString('base64') })),

@@ -151,7 +151,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, false);
   });
 
-  it('after the cluster manager has shown a promotion, only the next promotion counts', async () => {
+  it('forgets a promotion once the cluster manager shows it, and notices the next promotion', async () => {
     await becomes(standby(1));
     await becomes(primary(2));
     watch.settle();
@@ -172,7 +172,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, true);
   });
 
-  it('reports once that a primary can no longer be reached, and does not report a standby', async () => {
+  it('reports the loss of a primary once, and does not report the loss of a standby', async () => {
     await becomes(standby(1));
     await becomes('down');
     assert.equal(losses, 0);

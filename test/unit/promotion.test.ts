@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { run } from '../fakes/switchover-run.js';
 import { FakeCluster, hang } from '../fakes/switchover.js';
 
-/** The target accepts writes immediately, but its address is published a little later. */
+/** The target of the switchover accepts writes immediately, but its address is published in etcd a little later. */
 function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
   cluster.onMove = () => {
     cluster.primary = 'pg02';

@@ -19,7 +19,10 @@ import { eventually, stays } from '../support/eventually.js';
 const OLD = '10.0.0.1';
 const NEW = '10.0.0.2';
 
-/** The route is the published address of the primary. A release tells the proxies to let their clients continue. */
+/**
+ * A switchover writes a pause request to etcd. Later, a release tells the proxies to let their clients continue. The
+ * route is the published address of the primary. A route is verified when every PgBouncer uses it.
+ */
 describe('a proxy during a switchover', () => {
   let routes: FakeRoutes;
   let requests: FakePauseRequests;
@@ -124,7 +127,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(await bouncer.setting('server_login_retry', stop.signal), LOGIN_RETRY_WHILE_PAUSED);
   });
 
-  it('resumes without a release when the next route is verified, if the request names this route', async () => {
+  it('needs no release if the request names the next route: resumes when that route is verified', async () => {
     await started();
     requests.put(request({ next: first + 1n }));
     await acknowledged();
@@ -184,7 +187,7 @@ describe('a proxy during a switchover', () => {
     await eventually(() => state()?.pause.kind !== 'paused');
   });
 
-  it('stays paused if the request vanishes, until the primary accepts writes', async () => {
+  it('if the request vanishes, stays paused until the primary accepts writes', async () => {
     let takesWrites = false;
     const asked: string[] = [];
     probe = {

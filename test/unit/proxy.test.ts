@@ -302,7 +302,7 @@ describe('the proxy', () => {
     assert.deepEqual(config.writes, [SECOND, THIRD]);
   });
 
-  it('applies the route in a restored etcd if supervise has already published it again', async () => {
+  it('after a restore of etcd, applies the route if supervise has already published it again', async () => {
     const [old, next] = [topologyOf('pg01'), topologyOf('pg02', { timeline: 2 })];
     const addresses = [old, next].map(({ members, primary }) => addressIn(members, primary.name));
     const [first = '', second = ''] = addresses;
@@ -369,7 +369,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     assert.match(findMismatch([], leads({ app: FIRST }), FIRST) ?? '', /no database app/);
   });
 
-  it('requires that every database that PgBouncer made from the entry * leads to the host of that entry', () => {
+  it('requires that databases created from the wildcard entry * point to the host of that entry', () => {
     assert.equal(findMismatch([], leads({}, FIRST), FIRST), undefined);
     assert.equal(
       findMismatch([database('x', FIRST), database('report', SECOND)], leads({}, FIRST), FIRST),
@@ -381,7 +381,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     );
   });
 
-  it('requires only one database that leads to the primary if the entries are in an included file', () => {
+  it('if the entries are in an included file, requires only that one database points to the primary', () => {
     assert.equal(findMismatch([database('x', `${SECOND},${FIRST}`)], leads({}), FIRST), undefined);
     assert.match(findMismatch([database('x', SECOND)], leads({}), FIRST) ?? '', /none of its databases/);
   });

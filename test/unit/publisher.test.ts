@@ -14,7 +14,7 @@ import { eventually, stays } from '../support/eventually.js';
  * What the words in these tests mean:
  * - The route: the address of the primary, as published in etcd.
  * - A view: one answer of the cluster manager, with the state of all members.
- * - The entitlement record: a key in etcd that exists only with pgcm's own resource agent. It confirms a promotion by
+ * - The entitlement record: a key in etcd that exists only if pgcm runs PostgreSQL. It confirms a promotion by
  *   naming the new primary.
  */
 describe('the publisher of the route', () => {
@@ -107,7 +107,7 @@ describe('the publisher of the route', () => {
     assert.deepEqual(routes.published, ['10.77.0.11', '10.77.0.11']);
   });
 
-  it('keeps the route without quorum, with two primaries, or without an answer of the cluster manager, and logs each problem once', async () => {
+  it('keeps the route and logs once if there is no quorum, a second primary, or no cluster manager answer', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     manager.topology = { ...healthyTopology(), quorum: false };
@@ -276,7 +276,7 @@ describe('the publisher of the route', () => {
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
-  it('does not use a view to replace a route that was published after this view was requested', async () => {
+  it('does not overwrite a route on the basis of a view that is older than this route', async () => {
     routes.put('10.77.0.11');
     // The first view is requested before pg02 is promoted and published, and arrives after that.
     const late = healthyTopology();
@@ -294,7 +294,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('after the primary has moved to another node, does not publish this node again, although this node was promoted earlier', async () => {
+  it('does not publish an earlier promotion of this node again after the primary has moved elsewhere', async () => {
     role.promotedSince = monotonic();
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
@@ -322,7 +322,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.11');
   });
 
-  it('gets another view at once if something changed while it got the last view', async () => {
+  it('asks for another view at once if something changed during the last request', async () => {
     pollInterval = 600_000;
     const look = manager.see.bind(manager);
     start('pg02');
@@ -345,7 +345,7 @@ describe('the publisher of the route', () => {
     running = Promise.resolve();
   });
 
-  it('logs no error if the end of supervise interrupts a view', async () => {
+  it('logs no error if supervise stops while it waits for a view', async () => {
     manager.see = () =>
       new Promise((_, reject) =>
         stop.signal.addEventListener('abort', () => reject(new PgcmError('aborted', 'crm_mon: interrupted'))),

@@ -10,7 +10,7 @@ const never = new AbortController().signal;
  * With Patroni, supervise runs on other hosts than PostgreSQL, and each supervise answers for all members. The route is
  * the published address of the primary.
  */
-describe('two supervises that answer for members on other hosts', () => {
+describe('two supervise processes that answer for members on other hosts', () => {
   let site: RemoteSite;
   beforeEach(async () => {
     site = new RemoteSite();
@@ -37,7 +37,7 @@ describe('two supervises that answer for members on other hosts', () => {
     assert.equal(site.route, '10.77.0.11');
   });
 
-  it('do not publish an old primary that was frozen and continues while the new primary cannot be reached', async () => {
+  it('do not publish a frozen old primary that wakes up while the new primary is unreachable', async () => {
     site.patroni.promote('pg02');
     await eventually(() => site.route === '10.77.0.12');
     site.patroni.member('pg02').isSilent = true;

@@ -105,7 +105,7 @@ describe('the replication manager', () => {
     await stays(() => primary.sessions === 0, 300);
   });
 
-  it('reports a promotion once, when the record begins to confirm this node as the primary. A record with a claim confirms nobody', async () => {
+  it('reports a promotion once, as soon as the record names this node as the primary and has no claim', async () => {
     let told = 0;
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
@@ -144,7 +144,7 @@ describe('the replication manager', () => {
     { system: '7', timeline: 4, counter: 1 },
     { system: '8', timeline: 1, counter: 1 },
   ]) {
-    it(`does not use a record if this node has seen a newer record, or a record with another system identifier: ${JSON.stringify(seen)}`, async () => {
+    it(`ignores the record if this node has seen a newer one, or one of another cluster: ${JSON.stringify(seen)}`, async () => {
       store.put(confirmed);
       primary.comes('pg02');
       manage({ seen });
@@ -166,7 +166,7 @@ describe('the replication manager', () => {
     assert.ok(store.written.every(({ entitled }) => !entitled.has('pg02')));
   });
 
-  it('checks with a new connection that a standby is lost, and removes this standby first from the record, and then from the list', async () => {
+  it('confirms the loss of a standby on a new connection, then removes it from the record, then from the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -271,7 +271,7 @@ describe('the replication manager', () => {
     assert.ok(!store.record.entitled.has('pg02'));
   });
 
-  it('entitles no standby that reports more WAL than the primary has sent, even if the standby does so only after the barrier was set', async () => {
+  it('entitles no standby that reports more WAL than the primary has sent, before or after the barrier is set', async () => {
     store.put(confirmed);
     const diverged = { sent: primary.flushed, flushed: primary.flushed + 0x1000n };
     primary.comes('pg03', diverged);
@@ -290,7 +290,7 @@ describe('the replication manager', () => {
     );
   });
 
-  it('if a write of the record gets no answer, writes the record again. After that, the first write can no longer change the record', async () => {
+  it('writes the record again after an unanswered write, so that the first write cannot take effect later', async () => {
     store.put(confirmed);
     store.fates.push('doubt-late');
     primary.comes('pg02');
@@ -310,7 +310,7 @@ describe('the replication manager', () => {
     assert.equal(store.record.counter, 3);
   });
 
-  it('if somebody else has written the record, first writes the record successfully, and only then changes the list', async () => {
+  it('after a write conflict on the record, changes the list only when another write has succeeded', async () => {
     store.put(confirmed);
     store.fates.push('refused');
     primary.comes('pg02');
@@ -388,7 +388,7 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('a new process ends the session of a frozen process, so that the frozen process cannot change the list with this session', async () => {
+  it('a new process terminates the session of a frozen process, so that session cannot change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();

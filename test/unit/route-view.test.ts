@@ -33,7 +33,7 @@ describe('the values for templates', () => {
     assert.equal(view.cluster?.state, 'up');
   });
 
-  it('take the primary from the published address if the topology is older', () => {
+  it('take the primary from the published address even if the topology still shows the previous primary', () => {
     const view = viewAt('10.77.0.12', topologyOf('pg01'), 'primary');
     assert.deepEqual(
       view.members.map(({ name, role }) => [name, role]),
@@ -46,7 +46,7 @@ describe('the values for templates', () => {
     assert.deepEqual([names(view.standbys), names(view.replicas), view.sync], ['pg03', 'pg03', undefined]);
   });
 
-  it('take the primary from the published address even if the topology is newer', () => {
+  it('take the primary from the published address even if the topology already shows the next primary', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg02'));
     assert.deepEqual(
       view.members.map(({ role }) => role),
@@ -54,7 +54,7 @@ describe('the values for templates', () => {
     );
   });
 
-  it('contain no replicas if no standby is healthy, or only the primary if replica-fallback is primary', () => {
+  it('contain no replicas if no standby is healthy; with replica-fallback=primary, the primary is the replica', () => {
     const down = changed({ up: false });
     assert.equal(names(viewAt('10.77.0.11', down).replicas), '');
     assert.equal(names(viewAt('10.77.0.11', down, 'primary').replicas), 'pg01');
@@ -82,7 +82,7 @@ describe('the values for templates', () => {
     assert.deepEqual([names(view.members), view.refused], ['pg01', []]);
   });
 
-  it('contain a standby that lagged too much only after its lag has fallen to half of the limit', () => {
+  it('list a lagging standby as a replica again only after its lag has fallen to half of the limit', () => {
     const topology = new Latest<PublishedTopology | undefined>(changed({ lag: 64 }));
     const views = new RouteViews(topology, { maxLag: 32, fallback: 'none' }, new FakeLog());
     const host = parseAddress('10.77.0.11');

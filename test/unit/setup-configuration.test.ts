@@ -55,14 +55,14 @@ describe('the files that pgcm init and pgcm join write', () => {
     assert.equal(withEndpoints(after, endpoints.slice(0, 1)), own);
   });
 
-  it('only the first etcd may create a new cluster, and only with certificates of database hosts', () => {
+  it('etcd on a joining host creates no new cluster, and accepts only database hosts as peers', () => {
     const settings = etcdSettings({ host, members: ['pg01=https://10.0.0.1:2380'], state: 'existing' });
     assert.match(settings, /^ETCD_INITIAL_CLUSTER_STATE=existing$/m);
     assert.match(settings, /^ETCD_PEER_CERT_ALLOWED_CN=pgcm-database$/m);
   });
 
   for (const kind of ['database', 'app'] as const) {
-    it(`the template for PgBouncer on an ${kind} host is valid, and leads all databases to the primary`, async () => {
+    it(`the PgBouncer template for ${kind} hosts is valid, and points all databases to the primary`, async () => {
       const example = readFileSync(packageFile('templates', 'pgbouncer.ini.template'), 'utf8');
       const template = bouncerTemplate(example, kind, 5433);
       writeFileSync(join(folder, 'template'), template);

@@ -24,7 +24,7 @@ describe('tokens for new hosts', async () => {
     publicKey,
   });
 
-  it('a token always begins with a letter. With a hyphen, pgcm join would take it for an option', async () => {
+  it('a token begins with a letter, because pgcm join would read a leading hyphen as an option', async () => {
     for (let made = 0; made < 40; made += 1) {
       assert.match(await tokens.create(cert, { kind: 'database', hosts: 1 }, 0), /^[A-Za-z]/);
     }

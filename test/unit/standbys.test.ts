@@ -29,7 +29,7 @@ describe('the standbys', () => {
     );
   });
 
-  it('that stream with at most 16 MB of lag can be added to the members that may be promoted. The standby with the least lag comes first', () => {
+  it('can become promotable if they stream with at most 16 MB of lag; the least lag comes first', () => {
     const all = look(
       sender('pg02', { flushed: 0x0fff_0000n }),
       sender('pg03', { flushed: 0x0fff_ff00n }),
@@ -41,7 +41,7 @@ describe('the standbys', () => {
     assert.deepEqual(standbys.candidates(all, 0), ['pg03', 'pg02']);
   });
 
-  it('are accepted only from their own address, with their own slot, and with one connection. Each reason is logged once', () => {
+  it('need their own address, their own slot and a single connection. Each refusal is logged once', () => {
     const odd = look(
       sender('pg02', { address: '10.0.0.9' }),
       sender('pg03', { slot: 'pg02' }),
@@ -61,7 +61,7 @@ describe('the standbys', () => {
     ]);
   });
 
-  it('that report more WAL than the primary has sent are not accepted, and the refusal is logged once', () => {
+  it('are refused if they report more WAL than the primary has sent; the refusal is logged once', () => {
     const diverged = sender('pg02', { sent: 0x0fff_0000n, flushed: 0x1000_0000n });
     const silent = sender('pg02', { pid: 2, flushed: undefined });
     for (const one of [diverged, silent, diverged]) {
@@ -72,11 +72,11 @@ describe('the standbys', () => {
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], look(diverged, sender('pg03')), 0)], ['pg03']);
   });
 
-  it('have slots with their name in lower case, and with underscores in place of other characters', () => {
+  it('use their name as the slot name, in lower case and with underscores for special characters', () => {
     assert.equal(slotOf('PG-02.example'), 'pg_02_example');
   });
 
-  it('that catch up count as present for a second. Standbys without a connection count as gone immediately', () => {
+  it('count as present for one second in the state catchup, and as gone at once without a connection', () => {
     const away = look(sender('pg02', { state: 'catchup' }));
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], away, 0)], ['pg02']);
     assert.deepEqual([...standbys.there(['pg02'], away, 900)], ['pg02']);
@@ -85,7 +85,7 @@ describe('the standbys', () => {
     assert.deepEqual([...standbys.there(['pg02'], away, 1_300)], ['pg02']);
   });
 
-  it('that could not be added are tried again after a growing delay, or as soon as they have connected again', () => {
+  it('are retried after a growing delay if they could not be made promotable, or at once if they reconnect', () => {
     const one = look(sender('pg02'));
     standbys.failed('pg02', one, 0);
     assert.deepEqual(standbys.candidates(one, 900), []);

@@ -171,7 +171,7 @@ describe('the status of a healthy cluster', () => {
     assert.match(String(await notes(1)), /only one voting member\. If its host is lost/);
     assert.match(String(await notes(2)), /only 2 voting members/);
     assert.deepEqual(await notes(3), []);
-    // Another cluster manager does not need three members of the etcd that pgcm uses.
+    // With another cluster manager, automatic failover does not depend on the size of pgcm's etcd.
     assert.deepEqual(await notes(1, {}), []);
   });
 
@@ -231,7 +231,7 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('shows since when the address is published, even if only the history of switchovers contains this time', async () => {
+  it('shows when the address was published, even if only the history of switchovers contains this time', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
@@ -244,7 +244,7 @@ describe('the status of a healthy cluster', () => {
   });
 });
 
-describe('if only supervise of pgsql-cluster-manager runs', () => {
+describe('if all nodes still run the supervise of the older tool pgsql-cluster-manager', () => {
   beforeEach(() => {
     const unsupported = new PgcmError('unsupported', 'Inspect: 12 UNIMPLEMENTED');
     nodes = Object.fromEntries(names.map((name) => [name, unsupported]));
@@ -272,7 +272,7 @@ describe('if only supervise of pgsql-cluster-manager runs', () => {
   });
 });
 
-describe('what is wrong', () => {
+describe('the section "Wrong" of the status', () => {
   const cases: readonly (readonly [string, () => void, RegExp])[] = [
     [
       'no published address of the primary',
@@ -361,7 +361,7 @@ describe('what is wrong', () => {
     ],
   ];
   for (const [what, break_, expected] of cases) {
-    it(`is reported: ${what}`, async () => {
+    it(`reports ${what}`, async () => {
       break_();
       const { wrong, unknown } = await look();
       assert.deepEqual(unknown, []);
@@ -413,7 +413,7 @@ describe('what is wrong', () => {
   });
 });
 
-describe('what is not known', () => {
+describe('the section "Not known" of the status', () => {
   it('includes a node that does not answer in time', async () => {
     nodes['pg02'] = new PgcmError('unavailable', 'pg02:8080: connection refused');
     nodes['pg03'] = 'hangs';
@@ -453,7 +453,7 @@ describe('what is not known', () => {
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('is not reported after the signal was aborted: the whole check ends with the reason of the signal', async () => {
+  it('is not printed after an abort: the whole check fails with the reason for the abort', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });

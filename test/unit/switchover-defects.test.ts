@@ -7,7 +7,7 @@ import { FakeLog } from '../fakes/log.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
-describe('the correct behaviour, where pgsql-cluster-manager had a defect', () => {
+describe('defects of the older tool pgsql-cluster-manager that pgcm must not repeat', () => {
   it('each clean-up step has its own deadline, however long the switchover took', async () => {
     const log = new FakeLog();
     const done: string[] = [];
@@ -47,7 +47,7 @@ describe('the correct behaviour, where pgsql-cluster-manager had a defect', () =
     assert.deepEqual(done, ['undo two', 'undo one']);
   });
 
-  it('the exit status shows that the clean-up failed, and clients continue before the request for the move is withdrawn', async () => {
+  it('a failed clean-up shows in the exit status; clients resume before the move request is withdrawn', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('unmigrate', fail('internal', 'the CIB is read-only'));
     const outcome = await run(cluster);

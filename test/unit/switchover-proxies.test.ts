@@ -89,7 +89,7 @@ describe('a switchover and the proxies', () => {
     assert.ok(!order(cluster).includes('migrate'));
   });
 
-  it('does not move the primary if a proxy has stopped, because its clients continue then', async () => {
+  it('does not move the primary if a proxy has stopped, because its clients are no longer paused', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       await new Promise((resolve) => setTimeout(resolve, 20));
@@ -103,7 +103,7 @@ describe('a switchover and the proxies', () => {
   it('names a proxy whose clients do not continue, even if this proxy started after the pause had begun', async () => {
     const cluster = new FakeCluster();
     cluster.onMove = () => {
-      // This proxy paused its clients when it started, and does not notice the release.
+      // This proxy paused its clients when it started, and misses the request to resume them.
       cluster.paused.add('app02');
       cluster.proxies.put(proxyOf('app02', { pause: { kind: 'paused', request: 'test' } }));
       cluster.deaf.add('app02');
@@ -114,7 +114,7 @@ describe('a switchover and the proxies', () => {
     assert.match(outcome.message, /did not report within .* that their clients continue: app02;/);
   });
 
-  it('pauses a node without a proxy again before the move, because its supervise may have restarted', async () => {
+  it('repeats the pause before the move on nodes without a proxy, because supervise may have restarted', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {
@@ -140,7 +140,7 @@ describe('a switchover and the proxies', () => {
     );
   });
 
-  it('does not move the primary if a node without a proxy cannot be paused again', async () => {
+  it('does not move the primary if the repeated pause fails on a node without a proxy', async () => {
     const cluster = new FakeCluster();
     let asked = 0;
     cluster.faults.set('pause pg03', () => {

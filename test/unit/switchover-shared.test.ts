@@ -6,7 +6,7 @@ import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
 /** The members are on other hosts than supervise, as with Patroni. */
-describe('a switchover through supervises that answer for all members', () => {
+describe('a switchover in which each supervise process answers for all members', () => {
   let cluster: FakeCluster;
   beforeEach(() => {
     cluster = new FakeCluster();

@@ -121,7 +121,7 @@ describe('a switchover with problems', () => {
       cluster.promote('pg02');
       return Promise.resolve();
     });
-    // This switchover needs --force, because the proxies may not have followed the new route yet when the checks run.
+    // This switchover needs --force, because the proxies may still use the old primary when the checks run.
     const outcome = await run(cluster, cluster.context({ force: true }));
     assert.equal(outcome.status, 3, outcome.message);
     assert.match(outcome.message, /the primary changed from pg01 to pg02/);

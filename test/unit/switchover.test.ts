@@ -118,7 +118,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('asks no other node to move the primary if the first node does not answer in time, because the first node may still move the primary', async () => {
+  it('asks no second node after a timeout, because the first node may still move the primary', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('migrate via pg01', hang);
     const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -145,7 +145,7 @@ describe('a switchover', () => {
   });
 
   for (const dead of ['pg01', 'pg02']) {
-    it(`after the move, withdraws the request for the move through another node if ${dead} does not answer`, async () => {
+    it(`withdraws the completed move request through another node if ${dead} does not answer`, async () => {
       const cluster = new FakeCluster();
       cluster.faults.set(`unmigrate via ${dead}`, hang);
       const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -154,7 +154,7 @@ describe('a switchover', () => {
     });
   }
 
-  it('does not say that somebody holds the lock if etcd does not answer', async () => {
+  it('reports a timeout, and not a held lock, if etcd does not answer', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('lock', hang);
     const outcome = await run(cluster, cluster.context({ lockTimeout: 50 }));

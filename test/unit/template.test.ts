@@ -196,7 +196,7 @@ describe('a template', () => {
     });
   }
 
-  it('reports the correct column after a placeholder in the form of Go', () => {
+  it('reports the correct column after a Go-style placeholder', () => {
     assert.equal(mistake('{{.Host}}{{ .Host }}{{- .Host -}}{{/* c */}}{{Foo}}').at, '1:47');
     assert.equal(mistake('{{/* a\nb */}}\r\n{{.Host}}{{Foo}}').at, '3:12');
   });

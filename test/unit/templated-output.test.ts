@@ -13,7 +13,7 @@ const FIRST = viewAt('10.0.0.1');
 const SECOND = viewAt('10.0.0.2');
 const THIRD = viewAt('10.0.0.3');
 
-describe('an output made from a template', () => {
+describe('a configuration file that pgcm generates from a template (an output)', () => {
   let folder: string;
   let file: string;
 

@@ -163,7 +163,7 @@ test('if only a pattern is given, tests of all kinds run, but they are not repea
   assert.throws(() => parts('unit', 'one', 'two'), /usage: npm test/);
 });
 
-test('test files run at the same time, unless they share a playground or need the machine alone', () => {
+test('test files run in parallel, unless they share a playground or need the whole machine', () => {
   const file = (name: string, text: string): string => {
     const path = join(folder, name);
     writeFileSync(path, text);
@@ -180,7 +180,7 @@ test('test files run at the same time, unless they share a playground or need th
   });
 });
 
-test('jobs start in their order, and at the same time if the machine is large enough for all of them', async () => {
+test('jobs start in order, and run in parallel as far as the machine has capacity', async () => {
   const events: string[] = [];
   const job = (name: string, share: number): Job => ({
     share,

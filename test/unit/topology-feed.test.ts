@@ -28,7 +28,7 @@ describe('the topology that a proxy follows', () => {
     await running;
   });
 
-  it('after a restore of etcd, is the restored topology. If the proxy has seen a newer topology, it also remembers the newer topology', async () => {
+  it('goes back to the restored topology after a restore of etcd, but the proxy remembers the newest one', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const feed = new TopologyFeed(topologies, new FakeLog());
     const stop = new AbortController();

@@ -148,7 +148,7 @@ describe('the publisher of the topology', () => {
     assert.equal(topologies.current?.timeline, 2);
   });
 
-  it('never publishes the address of a primary if the published topology has a later timeline than this primary', async () => {
+  it('never publishes a primary whose timeline is older than the published timeline', async () => {
     topologies.put(topologyOf('pg02', { timeline: 5 }));
     const expected = routes.put('10.77.0.12');
     const change = { address: parseAddress('10.77.0.11'), expected };
@@ -165,7 +165,7 @@ describe('the publisher of the topology', () => {
     assert.equal(topologies.current, undefined);
   });
 
-  it('publishes at once that the primary on this node died, and that it is back', async () => {
+  it('publishes at once when the primary on this node dies, and when it is back', async () => {
     see(primary('pg01'));
     await eventually(() => topologies.current?.primary.state === 'up');
     publisher.onLost();
@@ -211,7 +211,7 @@ describe('the publisher of the topology', () => {
     }
   });
 
-  it('does not publish a new primary as lost before the cluster manager has shown that primary', async () => {
+  it('does not publish a new primary as lost merely because the cluster manager does not show it yet', async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg03';
     see(primary('pg01'));

@@ -85,7 +85,7 @@ test('some kinds of faults need a certain cluster manager', () => {
   );
 });
 
-test('a fault that found no victim is repeated in the next storm, unless it is an opener', () => {
+test('a fault that found nothing to break is repeated in the next storm, unless it needs a healthy cluster', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const schedule = new FaultSchedule(seed, 'pacemaker');
     schedule.next();
@@ -139,7 +139,7 @@ test('a planted bug changes exactly one place in the code', () => {
 });
 
 for (const { name, edits } of plants) {
-  test(`the planted bug ${name} fits the current code`, () => {
+  test(`the planted bug ${name} can still be applied to the current code`, () => {
     assert.doesNotThrow(() =>
       edits.reduce((texts, edit) => {
         const text = texts.get(edit.file) ?? readFileSync(join(repository, edit.file), 'utf8');

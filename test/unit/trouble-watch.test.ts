@@ -56,7 +56,7 @@ describe('signs of trouble with the primary', () => {
     assert.equal(suspicions, 0);
   });
 
-  it('include every published topology with a lost primary', async () => {
+  it('include each update in etcd that shows the primary as lost', async () => {
     topology.set(topologyOf());
     topology.set(lost);
     await eventually(() => suspicions === 1);

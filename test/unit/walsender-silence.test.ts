@@ -43,7 +43,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is reported only after 2 s and two wal_receiver_status_intervals if there is nothing to acknowledge', () => {
+  it('is reported after 2 s plus twice wal_receiver_status_interval if there is no WAL to acknowledge', () => {
     const idle = { flushed: 200n };
     assert.equal(
       silentAfter(() => look(idle)),
@@ -59,12 +59,12 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is reported 1.5 s after new WAL that its standby does not acknowledge, even if the last reply is much older', () => {
+  it('is reported when new WAL stays unacknowledged for 1.5 s, even if the last reply is much older', () => {
     const after = (ms: number): ReplicationLook => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);
   });
 
-  it('is not reported if this process itself did not check for a while', () => {
+  it('is not reported if pgcm itself was frozen between two checks', () => {
     const silence = new WalsenderSilence();
     assert.equal(silence.update(look(), 1_000).size, 0);
     assert.equal(silence.update(look(), 60_000).size, 0);

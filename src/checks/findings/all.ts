@@ -65,7 +65,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
   ];
 }
 
-/** What dead switchovers have left: pauses, and requests to move the primary. `pgcm cleanup` removes both. */
+/** Reports the pauses and move requests that dead switchovers have left behind. `pgcm cleanup` removes both. */
 export function leftovers(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   return [...leftoverPauses(facts, isLeftover), ...leftoverMoves(facts, isLeftover)];
 }

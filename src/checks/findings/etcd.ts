@@ -11,8 +11,8 @@ import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../ob
 import { forbids, notice } from './finding.js';
 
 /**
- * A switchover needs the route (the published address of the primary), the list of proxies and the lock from etcd. A
- * switchover can run without the other values.
+ * Reports the values that etcd did not return. A switchover needs three of them: the route (the published address of
+ * the primary), the list of proxies and the lock. The other values are optional.
  */
 export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   const needed = silentInEtcd(facts, ['route', 'proxies', 'lock']);
@@ -23,7 +23,7 @@ export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-/** Whether clients are sent to the primary. */
+/** Checks that the address in etcd, to which clients are sent, belongs to the primary. */
 export function routeFindings(facts: Facts): readonly Finding[] {
   const reading = valueOf(facts.route);
   if (reading === undefined) return [];

@@ -28,7 +28,7 @@ export function managerFindings(facts: Facts): readonly Finding[] {
 function quorum({ nodes }: Facts): readonly Finding[] {
   const cut = nodes.filter(({ inspection }) => {
     const found = valueOf(inspection)?.manager;
-    // Some cluster managers know more, and report it as an obstacle.
+    // Skip this node if its cluster manager already reports the lost quorum, with more details.
     return found?.topology.quorum === false && !found.obstacles.some(({ kind }) => kind === 'no-quorum');
   });
   const wayOut = 'repair the network, or start the other nodes';
@@ -80,8 +80,8 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Reports each switchover whose request to move the primary is still in the cluster manager, although the switchover
- * has ended. Such a request would influence which member becomes the primary.
+ * Reports requests to move the primary that ended switchovers have left in the cluster manager. Such a request would
+ * influence which member becomes the primary.
  * @param isLeftover whether the switchover with this id should have removed its request
  */
 export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {

@@ -2,7 +2,7 @@ import type { Finding } from '../../domain/switchover.js';
 import { labelOf, primariesOf, primaryNode, valueOf, type Facts, type NodeFacts } from '../observe.js';
 import { forbids, notice, overridable } from './finding.js';
 
-/** Whether every node answers and is healthy. */
+/** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap((node) => {
     if (isUnneeded(node, facts)) return standbyDown(node, facts);
@@ -14,9 +14,9 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can ignore that this node is not healthy. This is true for a standby that has no supervise of
- * its own, and whose PostgreSQL does not answer. pgcm pauses no clients on such a node, and never chooses such a
- * standby as the new primary.
+ * Whether a switchover can ignore that this node is not healthy. This is true for a standby without its own
+ * `pgcm supervise` (as with Patroni), if only its PostgreSQL is broken. pgcm pauses no clients on such a node, and
+ * never chooses such a standby as the new primary.
  */
 function isUnneeded({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
   if (api.isShared !== true || primariesOf(facts).includes(name)) return false;

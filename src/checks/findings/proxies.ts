@@ -12,7 +12,7 @@ import { forbids, notice, overridable } from './finding.js';
 export function proxyFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const listing = valueOf(facts.proxies);
   return (listing?.proxies ?? []).flatMap((proxy) => [
-    // During a switchover, a paused proxy may still have the old route. This is not a problem.
+    // During a switchover, a paused proxy may still have the address of the old primary. This is not a problem.
     ...(proxy.pause.kind === 'paused' && !isLeftover(proxy.pause.request) ? [] : stale(proxy, facts)),
     ...holding(proxy),
     ...silentBouncers(proxy.id, proxy.bouncers),
@@ -143,7 +143,7 @@ function shortName(host: string): string {
   return host.split('.')[0]?.toLowerCase() ?? '';
 }
 
-/** Nodes whose PgBouncers belong to no registered proxy. */
+/** Returns the nodes that have no registered proxy, with their PgBouncers. */
 function nodesWithoutProxy(facts: Facts): readonly {
   readonly subject: string;
   readonly bouncers: readonly BouncerInspection[];

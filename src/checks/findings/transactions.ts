@@ -32,8 +32,8 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 }
 
 /**
- * If pgcm has no role in PostgreSQL, it makes no checkpoint before the pause. So clients wait for the checkpoint that
- * PostgreSQL makes when it stops. This checkpoint writes about as much data as was written to WAL since the last
+ * If pgcm cannot log in to PostgreSQL, it cannot run CHECKPOINT before the pause. So clients wait for the checkpoint
+ * that PostgreSQL makes when it stops. This checkpoint writes about as much data as was written to WAL since the last
  * checkpoint. Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most clients tolerate
  * such a wait. If more than 1 GB was written to WAL, clients may have to wait too long, so the switchover needs
  * --force.

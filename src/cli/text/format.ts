@@ -22,19 +22,19 @@ export function plain(text: string): string {
 /** The units as PostgreSQL writes them. */
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'] as const;
 
-/** `16 MB`, or a dash if the number is not known. */
+/** Formats a size, such as `16 MB`. Returns a dash if the number is not known. */
 export function bytes(count: number | undefined): string {
   if (count === undefined) return '-';
   const step = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, count)) / 10));
   return `${Math.round((count / 1_024 ** step) * 10) / 10} ${UNITS[step] ?? 'B'}`;
 }
 
-/** `80 ms`, `2.7 s`. */
+/** Formats a duration, such as `80 ms` or `2.7 s`. */
 export function span(ms: Milliseconds): string {
   return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`;
 }
 
-/** `3d4h`, `12m5s`, `5s`. The date may come from the clock of another host, so the age may be wrong. */
+/** Formats the time since `date`, such as `3d4h`. The result may be wrong if `date` comes from another host's clock. */
 export function age(date: string, now: string): string {
   const seconds = Math.max(0, Math.floor((Date.parse(now) - Date.parse(date)) / 1_000));
   if (!Number.isFinite(seconds)) return 'an unknown time';

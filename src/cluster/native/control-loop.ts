@@ -27,14 +27,14 @@ export interface ControlLoopOptions {
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly promotion: PromotionOptions;
   readonly director?: Director | undefined;
-  /** Called each time this member has looked at the cluster, and while it copies data. */
+  /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string) => void;
-  /** Called at each turn, and every second while a program copies or repairs data. */
+  /** Called in each iteration of the loop, and every second while a program copies or repairs data. */
   readonly onTurn: () => void;
   readonly log: Log;
 }
 
-/** How long the loop sleeps between two looks. If etcd changes or PostgreSQL ends, the loop wakes up immediately. */
+/** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
 const INTERVAL: Milliseconds = 250;
 
 /** How long the loop sleeps if this member and the primary are healthy. */
@@ -45,12 +45,12 @@ const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 /** A promotion that takes longer than this is reported. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
-/** How often to show that the loop works while a program copies or repairs data. */
+/** How often the loop signals that it is alive while a program copies or repairs data. */
 const SIGN_OF_LIFE: Milliseconds = 1_000;
 
 /**
- * Runs the PostgreSQL of this member: looks at the cluster, decides, does one thing, and begins again. The decision
- * depends only on what the loop finds, so pgcm can be restarted at any time.
+ * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
+ * it out. The decision depends only on what the loop finds, so pgcm can be restarted at any time.
  */
 export class ControlLoop implements Service {
   readonly name = 'running PostgreSQL';
@@ -59,9 +59,9 @@ export class ControlLoop implements Service {
   readonly #problems = new LogOnce();
   readonly #slots: SlotKeeper;
   #logged = '';
-  /** Why the last turn failed. */
+  /** Why the last iteration failed. */
   #problem: string | undefined;
-  /** This member is the confirmed primary, or it streams from a primary that works. */
+  /** True if this member is the primary that etcd names, or streams from a working primary. */
   #isCalm = false;
   #local: LocalView = {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
@@ -75,7 +75,7 @@ export class ControlLoop implements Service {
     this.#slots = new SlotKeeper(options);
   }
 
-  /** Lets the loop look at the cluster again immediately. */
+  /** Starts the next iteration immediately. */
   wake(): void {
     this.#wake.now();
   }
@@ -116,7 +116,7 @@ export class ControlLoop implements Service {
     this.#options.director?.onReport(local, doing, this.#problem);
   }
 
-  /** Clients wait during a promotion. So the connections that it needs should already be open. */
+  /** Opens the connections for a promotion in advance, because clients wait during the promotion. */
   #prepareForPromotion(): void {
     this.#options.server.keepReady();
     this.#options.promotion.replication.keepReady();
@@ -145,8 +145,8 @@ export class ControlLoop implements Service {
   }
 
   /**
-   * While clients wait for a new primary, a member that is not being promoted postpones its own work. It waits for
-   * CLIENTS_FIRST at most.
+   * While clients wait for a new primary, a member that is not being promoted postpones its own work. CLIENTS_FIRST
+   * limits this delay.
    */
   #comesLater(action: Action): boolean {
     const { shared, member } = this.#options;
@@ -205,7 +205,7 @@ export class ControlLoop implements Service {
     }
   }
 
-  /** Each report makes all members look at the cluster. So a promotion is only reported if it takes long. */
+  /** Reports the promotion in etcd only if it takes long, because each report wakes the loops of all members. */
   async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<Promoted> {
     const { promotion, onReport } = this.#options;
     const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
@@ -246,7 +246,9 @@ export class ControlLoop implements Service {
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
   }
 
-  /** This work may take hours, and ends by itself if it fails. So it does not count as a loop that is stuck. */
+  /**
+   * Waits for a copy or rewind, which may take hours. Calls `onTurn` meanwhile, so that the loop does not seem stuck.
+   */
   async #takingLong(work: Promise<void>): Promise<void> {
     const timer = setInterval(this.#options.onTurn, SIGN_OF_LIFE);
     try {
@@ -268,8 +270,8 @@ export class ControlLoop implements Service {
     this.#problem = text;
     this.#report(this.#local, text);
     if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
-    // Each failed attempt can change the record or the report of this member. Such a change would wake the loop at
-    // once. So this wait ignores changes.
+    // A failed attempt can itself change keys in etcd, such as the report of this member. Such a change would wake the
+    // loop at once. So this wait ignores changes.
     await sleep(delay, signal);
   }
 }

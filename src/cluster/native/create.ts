@@ -15,12 +15,13 @@ export interface CreateOptions {
   readonly say: (text: string) => void;
 }
 
-/** What the first record says about the data of this member. */
+/** The facts about this member's database that are stored in etcd when the cluster is created. */
 type Data = Pick<Entitlement, 'system' | 'timeline'> & { readonly position: bigint };
 
 /**
- * Creates a cluster: a database, if this member has none, and the first record of who may be promoted. From then on,
- * `pgcm supervise` on this host runs PostgreSQL, and other members copy the data.
+ * Creates a cluster. If this member has no database, the function creates one. Then it writes the first record to etcd.
+ * This record lists the members that may be promoted. From then on, `pgcm supervise` on this host runs PostgreSQL, and
+ * other members copy the data.
  *
  * @throws PgcmError `refused` with the reason and what to do
  */
@@ -56,7 +57,10 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
   say(`${member} is the first member of the cluster. From now on, pgcm supervise runs PostgreSQL here`);
 }
 
-/** If another member has seen a record, it may have newer data than this member. A new cluster would lose this data. */
+/**
+ * Refuses if another member has seen an earlier record in etcd. That member may have newer data, which a new cluster
+ * would lose.
+ */
 function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const others = coordination.reports.filter(({ name, record }) => name !== member && record > 0);
   if (others.length === 0) return;
@@ -77,7 +81,7 @@ async function ownData(
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }
   switch (state.kind) {
-    // `server.create` refuses unfinished data that is not from an earlier attempt to create a database.
+    // `server.create` accepts unfinished data only if an interrupted `create` has left it.
     case 'unfinished':
     case 'empty': {
       say(`creating a database in ${dataDirectory}`);

@@ -3,9 +3,10 @@ export interface View {
   /** An administrator has run `pgcm maintenance on`. */
   readonly maintenance: boolean;
   /**
-   * The record of who may be promoted, in etcd. `unreadable`: etcd does not answer. `missing`: this member has never
-   * seen a record. `untrusted`: the record is lost or damaged, it belongs to another cluster, or this member has seen a
-   * newer record. In the last case, etcd was probably restored from a backup.
+   * The state of the record in etcd, which names the primary and the members that may be promoted. `unreadable`: etcd
+   * does not answer. `missing`: this member has never seen a record. `untrusted`: the record is lost or damaged, it
+   * belongs to another cluster, or this member has seen a newer record. In the last case, etcd was probably restored
+   * from a backup.
    */
   readonly record: 'good' | 'unreadable' | 'missing' | 'untrusted';
   /**
@@ -23,23 +24,23 @@ export interface View {
     | 'starting'
     | 'standby'
     | 'primary';
-  /** The record names this member as the primary, with the timeline that its PostgreSQL writes. */
+  /** The record names this member as the primary, and PostgreSQL here is on the timeline in the record. */
   readonly isConfirmed: boolean;
   /**
    * This member is a primary that has heard nothing from etcd for isolation-timeout. In addition, a standby that may be
    * promoted does not stream from this member.
    */
   readonly isCutOff: boolean;
-  /** The primary that the record names. `works`: it accepts writes on the timeline in the record. */
+  /** The state of the primary according to this member. `works`: it accepts writes on the timeline in the record. */
   readonly primary: 'works' | 'lost' | 'unknown';
   /**
-   * For a standby: `differs`: it has WAL that the primary never had. `elsewhere`: it is configured to stream from
-   * another member. `fits`: neither is the case.
+   * The replication state of a standby. `differs`: it has WAL that the primary never had. `elsewhere`: it is configured
+   * to stream from another member. `fits`: neither is the case.
    */
   readonly stream: 'fits' | 'elsewhere' | 'differs';
   /** The record says that this member has every acknowledged commit, and PostgreSQL was started by pgcm. */
   readonly isPromotable: boolean;
-  /** A member has claimed to become the next primary, and may still succeed. */
+  /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
   readonly isClaimed: boolean;
   /** A switchover to this member was requested, and the request is still valid. */
   readonly isRequested: boolean;
@@ -60,7 +61,7 @@ export type Action = 'wait' | 'start' | 'stop' | 'copy' | 'repair' | 'follow' | 
 export interface Decision {
   /** Identifies this row in programs and tests. */
   readonly name: string;
-  /** The row applies if each of these fields of the view has this value, or one of these values. */
+  /** The row applies if the view matches all these fields. A list matches any of its values. */
   readonly when: { readonly [K in keyof View]?: View[K] | readonly View[K][] };
   readonly action: Action;
   readonly why: string;
@@ -188,7 +189,7 @@ export const decisions = [
 
 export type DecisionName = (typeof decisions)[number]['name'];
 
-/** @param table The model passes a table without one of the rows, to show what this row prevents. */
+/** @param table test/model passes a table with one row removed, to show which failure this row prevents. */
 export function decide(view: View, table: readonly Decision[] = decisions): Decision {
   const decision = table.find(({ when }) => applies(when, view));
   if (decision === undefined) throw new RangeError('the last row must apply to every view');

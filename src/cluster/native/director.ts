@@ -5,7 +5,7 @@ import type { LocalView, Observer } from './observer.js';
 import type { PromotionOptions } from './promotion.js';
 import type { SharedState } from './shared.js';
 
-/** What a director works with. */
+/** The parts of pgcm's native cluster manager that a `Director` controls. */
 export interface DirectedParts {
   readonly loop: Service;
   readonly observer: Observer;
@@ -15,7 +15,8 @@ export interface DirectedParts {
 }
 
 /**
- * Another cluster manager, which decides when PostgreSQL runs on this host, and which member is promoted.
+ * An external cluster manager, such as Pacemaker. It decides when PostgreSQL runs on this host, and which member is
+ * promoted.
  */
 export interface Director {
   /** How this member may be repaired if it has WAL that the primary never had. */
@@ -25,8 +26,8 @@ export interface Director {
   decide(view: View): Decision;
 
   /**
-   * Called each time this member has looked at its PostgreSQL.
-   * @param problem why the last attempt to do something has failed
+   * Called after each check of the local PostgreSQL.
+   * @param problem why the last action has failed
    */
   onReport(local: LocalView, doing: string, problem: string | undefined): void;
 

@@ -8,7 +8,7 @@ export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
   /** hang-timeout */
   readonly hang: Milliseconds;
-  /** This member is the primary, according to its own report. */
+  /** This member is the primary, according to the status that it has published in etcd. */
   readonly isPrimary: () => boolean;
   /** A switchover was requested, and has not ended yet. */
   readonly isMoving: () => boolean;

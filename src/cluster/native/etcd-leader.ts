@@ -8,9 +8,9 @@ import type { Service } from '../../util/service-group.js';
 export interface EtcdLeaderOptions {
   /** The name of this member. */
   readonly member: string;
-  /** The primary that the record in etcd names. */
+  /** The current PostgreSQL primary, according to etcd. */
   readonly primary: () => { readonly name: string; readonly address: Address | undefined } | undefined;
-  /** Chooses the etcd member that pgcm asks. @param primary the address of the PostgreSQL primary, to avoid its host */
+  /** Chooses the etcd member for pgcm's requests. Avoids the host of the PostgreSQL primary (`primary`). */
   readonly chooseEtcdMember: (primary: Address | undefined, signal: AbortSignal) => Promise<void>;
   /** Makes another host the leader of etcd, if this host is the leader. @returns the name of the new leader */
   readonly leadElsewhere: (signal: AbortSignal) => Promise<string | undefined>;
@@ -21,8 +21,8 @@ const INTERVAL: Milliseconds = 5_000;
 
 /**
  * If the host of the primary is lost, a promotion needs etcd immediately. So the leader of etcd should be on another
- * host. Otherwise the promotion would have to wait until etcd has elected a new leader. For the same reason, this
- * member should not ask the etcd member on the host of the primary.
+ * host. Otherwise the promotion would have to wait until etcd has elected a new leader. For the same reason, pgcm
+ * should not send its requests to the etcd member on the host of the primary.
  */
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';

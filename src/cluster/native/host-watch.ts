@@ -10,7 +10,7 @@ export interface Watched {
 }
 
 /**
- * `answers`: a program accepts connections on this port. `refuses`: the host lives, but no program uses the port.
+ * `answers`: a program accepts connections on this port. `refuses`: the host is up, but no program uses the port.
  * `silent`: the host has not answered for `silence-timeout`. `unknown`: not watched for long enough yet.
  */
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
@@ -22,12 +22,12 @@ const INTERVAL: Milliseconds = 100;
 const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
 
 /**
- * If the host has not answered for this part of silence-timeout, it is quiet. The rest of silence-timeout is enough to
- * ask the primary in another way.
+ * A host counts as quiet after this fraction of silence-timeout without an answer. In the remaining time, pgcm can ask
+ * the primary through etcd whether it is alive (see second-opinion.ts).
  */
 const QUIET = 0.4;
 
-/** If this process was not running for this long, an administrator should know. */
+/** pgcm logs a warning if this process was frozen for longer than this. */
 const FROZEN: Milliseconds = 5_000;
 
 /**
@@ -43,7 +43,7 @@ export class HostWatch {
   #target: Watched | undefined;
   #state: HostState = 'unknown';
   #isQuiet = false;
-  /** The time at which the newest answered attempt began. */
+  /** The start time of the latest connection attempt that got an answer. */
   #heardAt: Milliseconds = 0;
 
   /**

@@ -1,13 +1,13 @@
 import { requireRecord, type EntitlementReading, type EntitlementStore } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 
-/** An attempt fails if another member writes the record at the same time. This is rare. */
+/** An attempt fails if another member writes the same etcd key at the same time. This is rare. */
 const ATTEMPTS = 20;
 
 /**
- * Removes this member from the record of who may be promoted. This must happen before the data of this member
- * changes. The record is written even if it does not name this member. Otherwise a delayed write could still add this
- * member.
+ * Removes this member from the record in etcd that lists the members that may be promoted. This must happen before a
+ * rewind or a copy changes the data of this member. The record is written even if it does not name this member.
+ * Otherwise a delayed write could still add this member.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(

@@ -45,7 +45,7 @@ export interface NativeOptions {
   readonly heardAt: SharedStateOptions['heardAt'];
   readonly chooseEtcdMember: EtcdLeaderOptions['chooseEtcdMember'];
   readonly leadElsewhere: EtcdLeaderOptions['leadElsewhere'];
-  /** The URLs of the members of etcd that do not answer. Works without a majority. */
+  /** The URLs of the members of etcd that do not answer. This call works even if etcd has no quorum. */
   readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
   readonly ask: PeersOptions['ask'];
   /** postgres-data-dir, for messages. */
@@ -54,27 +54,30 @@ export interface NativeOptions {
   readonly hang: Milliseconds;
   readonly isolation: Milliseconds;
   readonly strict: boolean;
-  /** Called at each turn of the loop that runs PostgreSQL. */
+  /** Called in each iteration of the loop that runs PostgreSQL. */
   readonly onTurn: () => void;
   /** Set if another cluster manager decides when PostgreSQL runs, and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
 }
 
-/** While nothing changes, `follow` reports the view again after this time. */
+/** While nothing changes, `follow` reports the state of the cluster again after this time. */
 const REPEAT: Milliseconds = 1_000;
 
 /** Changes that come within this time are reported together, because many of them come during a promotion. */
 const TOGETHER: Milliseconds = 50;
 
-/** Like TOGETHER, but while clients wait for another member. That member publishes its promotion itself. */
+/**
+ * Replaces TOGETHER during a switchover to another member. Clients are not delayed, because that member publishes its
+ * promotion itself.
+ */
 const LATER: Milliseconds = 500;
 
 const NOTHING = { members: [], reports: [] };
 
 const RETRY = { min: 500, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** How often to look whether a promotion has ended. */
+/** How often to check whether a promotion has ended. */
 const CLAIM_ENDS: Milliseconds = 50;
 
 /** pgcm runs PostgreSQL itself. The members coordinate through etcd. docs/native.md explains how. */
@@ -96,7 +99,7 @@ export class Native implements ClusterManager {
     this.#options = options;
     const onChange = (): void => {
       this.#changed.set(this.#changed.value + 1);
-      // The change may be a question from another member. The report contains the answer.
+      // A standby may have asked through etcd whether this member is alive. The report answers (see SecondOpinion).
       reporter.publish();
       loop.wake();
     };
@@ -187,7 +190,7 @@ export class Native implements ClusterManager {
     return Promise.resolve(this.#options.self.name);
   }
 
-  /** Reads etcd, because a caller may ask for a view before `follow` has one. */
+  /** Reads etcd directly, because `follow()` may not have received the state of the cluster yet. */
   async look(signal: AbortSignal): Promise<ClusterView> {
     const { record } = this.#options;
     this.#shared.see(await record.read(signal));
@@ -253,7 +256,7 @@ export class Native implements ClusterManager {
     return (await this.#options.coordination.read(signal)).moves.map(({ id }) => id);
   }
 
-  /** An old primary becomes a standby without a request. */
+  /** Starts nothing, because the control loop turns an old primary into a standby by itself. */
   rejoin(): Promise<void> {
     const { name } = this.#options.self;
     if (this.#shared.trusted?.primary !== name) return Promise.resolve();
@@ -275,8 +278,8 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Adds this member to the list of members in etcd, and then follows the cluster. If another host has the same name,
-   * this member tries again until an administrator has changed one of the names.
+   * Adds this member to the list of members in etcd, and then watches etcd for changes. If another host has the same
+   * name, this member tries again until an administrator has changed one of the names.
    */
   async #takePart(signal: AbortSignal): Promise<void> {
     const { coordination, registration, self, director } = this.#options;
@@ -305,8 +308,8 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Waits until this member knows the cluster, because maintenance may be on. But if etcd does not answer, it is always
-   * safe to start PostgreSQL as a standby.
+   * Starts the control loop only after this member has read etcd, because maintenance may be on. If etcd does not
+   * answer, the loop starts anyway, because it is always safe to start PostgreSQL as a standby.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {

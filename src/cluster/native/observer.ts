@@ -31,13 +31,13 @@ export interface ObserverOptions {
   readonly dataDirectory: string;
 }
 
-/** The state in the report of a member whose PostgreSQL has not answered since pgcm was started. */
+/** A member reports this state if its PostgreSQL has not answered since pgcm was started. */
 export const UNKNOWN = 'unknown';
 
 /** What the PostgreSQL of this member does. */
 export interface LocalView {
   readonly state: View['local'];
-  /** The timeline that it writes. 0: it is no primary. */
+  /** The timeline of this primary, or 0 if this member is not a primary. */
   readonly timeline: number;
   readonly streams: boolean;
   /** The WAL position of this standby. 0: not known, or this member is not a standby. */
@@ -51,14 +51,14 @@ export interface LocalView {
   readonly advice?: string;
 }
 
-/** If several standbys may be promoted, they try one after the other. This is the time between two of them. */
+/** If several standbys may be promoted, they try one after the other. This is the delay between their attempts. */
 const NEXT_IN_LINE: Milliseconds = 300;
 
 const CONNECT: Milliseconds = 500;
 
 /**
- * Clocks that differ by at least a minute are reported. After a host was frozen, its clock seems to differ, too, but
- * only until PostgreSQL ends the old connection.
+ * pgcm warns if the clocks of a standby and the primary differ by at least this much. After a host was frozen, the
+ * clocks also seem to differ, but only until PostgreSQL closes the old replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -74,13 +74,13 @@ export class Observer {
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
   /**
-   * etcd answers, or this member knows without etcd that no other member is the primary. A primary knows this if all
-   * standbys that may be promoted stream from it. A standby knows this if it streams from the primary.
+   * Whether this member can be sure who the primary is. This is always true while etcd answers. Without etcd, a primary
+   * is sure if all promotable standbys stream from it. A standby is sure if it streams from the primary.
    */
   isSure = true;
-  /** A rewind was refused, and a copy would delete changes that perhaps no other member has. */
+  /** pg_rewind was refused. A new copy of the primary could destroy changes that exist only on this member. */
   hasOwnChanges = false;
-  /** PostgreSQL answered the last question. */
+  /** PostgreSQL answered the last query. */
   get acceptsQueries(): boolean {
     return this.#answered !== undefined && this.unansweredSince === undefined;
   }
@@ -95,7 +95,7 @@ export class Observer {
     const found = await this.#lookLocally(signal);
     const record = shared.trusted;
     const { local, role } = found;
-    // Read this once, because the claim can expire during this look.
+    // Read this only once, because a member's claim to the next promotion can expire while this method runs.
     const { isClaimed } = shared;
     const primary = await this.#primary(record, local.state, isClaimed, signal);
     this.isSure =
@@ -135,7 +135,7 @@ export class Observer {
     const { shared } = this.#options;
     const isMember = shared.seen !== undefined;
     if (!isMember && shared.record?.kind !== 'record') return 'missing';
-    // Without the coordination, it is not known whether maintenance is on.
+    // Until `coordination` has been read from etcd, pgcm does not know whether maintenance is on.
     const isKnown = shared.record !== undefined && shared.coordination !== undefined;
     if (!isKnown || !shared.hearsEtcd) return 'unreadable';
     if (shared.record.kind === 'missing') return 'untrusted';
@@ -211,7 +211,7 @@ export class Observer {
     );
   }
 
-  /** Whether the primary that the record names works, as far as this member can tell. */
+  /** Checks whether the primary works, as far as this member can tell. The record in etcd says who the primary is. */
   async #primary(
     record: Entitlement | undefined,
     local: View['local'],
@@ -229,7 +229,7 @@ export class Observer {
       return state;
     }
     const now = monotonic();
-    // After a failed claim, the standbys try again in a new order.
+    // After a failed promotion, the standbys try again in a new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
     return now - this.#lostSince >= this.#place(record) * NEXT_IN_LINE ? 'lost' : 'unknown';
   }
@@ -252,13 +252,13 @@ export class Observer {
     // If only the network between the two hosts has failed, a connection from here proves nothing.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (!(await listens(listed.address, listed.port, CONNECT, signal))) return 'lost';
-    // If neither pgcm nor PostgreSQL on that host has sent anything for hang-timeout, these programs are frozen,
-    // although the kernel still answers.
+    // The kernel of that host still answers. But its programs count as frozen if pgcm there has no report in etcd, and
+    // this standby has not streamed for hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
   }
 
-  /** How many other members should try first to become the next primary. */
+  /** How many other standbys come before this member in the order of promotion. */
   #place(record: Entitlement): number {
     const { member, shared } = this.#options;
     const standbys = [...record.entitled.keys()].filter(
@@ -273,7 +273,7 @@ export class Observer {
     );
   }
 
-  /** Whether a standby that may be promoted does not stream from this member. */
+  /** Whether at least one promotable standby does not stream from this member. */
   async #lacksStandby(signal: AbortSignal): Promise<boolean> {
     const { shared, member, allStream } = this.#options;
     if (shared.record?.kind !== 'record') return false;
@@ -289,8 +289,8 @@ function only(state: View['local']): LocalView {
 }
 
 /**
- * If the disk of this member was restored from a backup, acknowledged commits may be missing, although the record names
- * this member. Then its WAL position is lower than the position in the record.
+ * If the disk of this member was restored from a backup, acknowledged commits may be missing, although the record in
+ * etcd lists this member as promotable. Then its WAL position is lower than the position in the record.
  */
 function isPromotable(record: Entitlement | undefined, member: string, role: LocalRole | undefined): boolean {
   const position = record?.entitled.get(member);

@@ -7,22 +7,22 @@ import type { Service } from '../../util/service-group.js';
 export interface PeersOptions {
   /** The name of this member. */
   readonly member: string;
-  /** The members of the cluster, with or without this member. */
+  /** The members of the cluster. The list may include this member. */
   readonly members: () => readonly ListedMember[];
-  /** Whether this member has a report in etcd. If not, pgcm there does not run, or cannot reach etcd. */
+  /** Whether the member `name` has a status report in etcd. If not, its pgcm does not run, or cannot reach etcd. */
   readonly isRunning: (name: string) => boolean;
-  /** The newest record that this member has seen. */
+  /** A record in etcd lists the members that may be promoted. Returns the newest version that this member has seen. */
   readonly seen: () => SeenRecord | undefined;
   /** Asks another member for the newest record that it has seen. */
   readonly ask: (member: ListedMember, signal: AbortSignal) => Promise<SeenRecord | undefined>;
 }
 
-/** When pgcm starts, it soon finds out which members are down. */
+/** The delay before the first requests. It is short, so that pgcm soon knows which members are down. */
 const FIRST: Milliseconds = 1_000;
 const STAY_CONNECTED: Milliseconds = 10_000;
 
 /**
- * How long to wait for the answer of another member. A slow answer is important, too, because perhaps no other member
+ * How long to wait for the answer of another member. A slow member is worth waiting for: it may be the only one that
  * knows that the record in etcd is outdated.
  */
 const ANSWER: Milliseconds = 1_000;
@@ -30,7 +30,10 @@ const ANSWER: Milliseconds = 1_000;
 /** How long to wait for a member that is probably down. Clients may wait during this time. */
 const ANSWER_OF_DEAD: Milliseconds = 150;
 
-/** Asks the other members. Clients wait during a promotion, so the connections to the other members stay open. */
+/**
+ * Asks the other members which record they have seen. A promotion needs these answers while clients wait. So the
+ * connections stay open.
+ */
 export class Peers implements Service {
   readonly name = 'staying connected to the other members';
   readonly #options: PeersOptions;
@@ -48,7 +51,7 @@ export class Peers implements Service {
   }
 
   /**
-   * For this member and each member that answers: the newest record that it has seen.
+   * Returns the newest record that each member has seen, including this member. Skips members that do not answer.
    * @param except a member that is not asked, because it would not answer
    */
   async allSeen(signal: AbortSignal, except?: string): Promise<readonly SeenRecord[]> {
@@ -72,7 +75,7 @@ export class Peers implements Service {
     return [seen(), ...answers].filter((one) => one !== undefined);
   }
 
-  /** The newest record that any member that answers has seen. */
+  /** Returns the newest of the records from `allSeen()`. */
   async newestSeen(signal: AbortSignal): Promise<SeenRecord | undefined> {
     const all = await this.allSeen(signal);
     return all.reduce<SeenRecord | undefined>(

@@ -20,7 +20,10 @@ export interface PromotionOptions {
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
-  /** The newest records that this member and all reachable members have seen. */
+  /**
+   * The record in etcd names the primary and the members that may be promoted. This function returns the newest version
+   * that each reachable member has seen, including this member.
+   */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
   /** The record as this member has last seen it. */
   readonly latest: () => EntitlementReading | undefined;
@@ -47,8 +50,8 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  * Makes this standby the primary. The order of the steps guarantees that no acknowledged commit is lost, even if the
  * old primary still runs, or another member tries to become the primary at the same time:
  *
- * 1. Claim the next timeline in the record. Only a member that has every acknowledged commit may do this.
- * 2. Promote PostgreSQL to this timeline. The barrier in synchronous_standby_names makes all commits wait.
+ * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
+ * 2. Promote PostgreSQL to this timeline. A special value of synchronous_standby_names, the barrier, blocks commits.
  * 3. Confirm the promotion in the record. From now on, only this member may be promoted.
  * 4. Remove the barrier.
  *
@@ -85,7 +88,7 @@ export async function becomePrimary(
       );
     }
     const confirmedAt = monotonic();
-    // If this session has lost its lock, the replication manager removes the barrier.
+    // If this session has lost its lock, the service that manages synchronous replication removes the barrier later.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -98,7 +101,10 @@ export async function becomePrimary(
   }
 }
 
-/** The session that may change synchronous_standby_names. It is opened during the claim, to save time for clients. */
+/**
+ * Opens a session, and takes the advisory lock for changing synchronous_standby_names. This runs in parallel with the
+ * claim, so that clients wait less.
+ */
 async function lockedSession(
   replication: PromotionOptions['replication'],
   signal: AbortSignal,
@@ -136,8 +142,8 @@ interface Claimed {
  * Claims the next timeline. For a switchover, the first attempt uses the record that this member already knows, to save
  * time. If this record is outdated, the attempt fails. Then the second attempt reads the record from etcd.
  *
- * If the primary was lost, the record is always read first. Perhaps etcd has lost its leader, too. Then it answers the
- * read as soon as it has a new leader, but a write could remain without an answer.
+ * If the primary was lost, the record is always read first. Perhaps etcd has lost its leader, too. In that case, etcd
+ * answers a read as soon as it has a new leader, but it might never answer a write.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */
@@ -158,7 +164,7 @@ async function claim(
   }
   const reading = await options.store.read(signal);
   const claimed = claimIn(reading);
-  // The decision to promote this member did not consider this claim.
+  // Give up if a new claim has appeared since pgcm decided to promote this member.
   if (claimed !== undefined && claimed.timeline !== claimIn(latest)?.timeline) {
     const text = `${claimed.member} is being promoted to timeline ${claimed.timeline}`;
     throw new PgcmError('conflict', text, { retryable: true });
@@ -207,8 +213,8 @@ async function claimWith(
 }
 
 /**
- * Another member may write the record in the meantime, for example to remove itself. This does no harm as long as the
- * record still contains the claim.
+ * Records in etcd that this member is the primary. Another member may have changed the record since the claim, for
+ * example to remove itself. This does no harm as long as the record still contains the claim.
  */
 async function confirm(
   { member, store, onWritten }: PromotionOptions,
@@ -254,7 +260,7 @@ async function confirm(
   }
 }
 
-/** Undefined: etcd did not answer, so try again. */
+/** Returns undefined if etcd did not answer. The caller then tries again. */
 async function attempt<T>(work: () => Promise<T>): Promise<T | undefined> {
   try {
     return await work();

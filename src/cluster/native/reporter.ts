@@ -14,13 +14,13 @@ export interface ReporterOptions {
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
 
-/** The longest `doing` that a report may contain, in characters. */
+/** The maximum length of the field `doing` in a report, in characters. */
 const LONGEST = 1_000;
 
-/** Writes the report of this member to etcd. */
+/** Writes the status report of this member to etcd. */
 export class Reporter {
   readonly #options: ReporterOptions;
-  /** What the loop has found last. */
+  /** The latest state that the control loop has reported. */
   #found: MemberReport | undefined;
   /** How much WAL this member had when it last lost contact with the primary. */
   #position = 0n;
@@ -30,7 +30,7 @@ export class Reporter {
     this.#options = options;
   }
 
-  /** Reports what the loop has found, and what it is doing. */
+  /** Reports what the control loop has found, and what it is doing. */
   report({ state, timeline, streams, position, isKnown }: LocalView, doing: string): void {
     const { member: name, shared, diskHangs } = this.#options;
     const hangs = diskHangs() && state === 'primary';
@@ -45,7 +45,10 @@ export class Reporter {
     this.publish();
   }
 
-  /** Publishes the last report again. A standby adds its newest question, and the primary adds its answer. */
+  /**
+   * Publishes the last report again. A standby uses the field `asks` to ask whether the primary is alive, and the
+   * primary replies in `answers` (see SecondOpinion).
+   */
   publish(): void {
     if (this.#found === undefined) return;
     const { member, shared, opinion, registration } = this.#options;
@@ -55,8 +58,8 @@ export class Reporter {
   }
 
   /**
-   * Notes how much WAL this member has when the primary stops answering. Later changes are ignored, because each write
-   * of the report wakes the loop, and a changed position would cause the next write.
+   * Notes how much WAL this member has when the primary stops answering. Later changes are ignored to avoid an endless
+   * cycle: each report wakes the control loop, which would then report a newer position.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

@@ -5,7 +5,7 @@ export interface SecondOpinionOptions {
   readonly member: string;
   /** The reports of all members in etcd. */
   readonly reports: () => readonly MemberReport[];
-  /** The member that the record in etcd names as the primary. */
+  /** The name of the current primary, according to etcd. */
   readonly primary: () => string | undefined;
   /** The host of the primary has not answered for a moment. */
   readonly isQuiet: () => boolean;
@@ -13,9 +13,9 @@ export interface SecondOpinionOptions {
 
 /**
  * If this member cannot reach the host of the primary, perhaps only the network between these two hosts has failed. So
- * this member asks the primary through etcd, where each member has a report. To ask, this member writes a new number
- * into its own report. To answer, the primary copies this number into its own report. After that, the primary does not
- * count as lost while its report is in etcd.
+ * this member asks through etcd whether the primary is alive. Each member has a status report in etcd. To ask, this
+ * member writes a new number into its own report. To answer, the primary copies this number into its own report. After
+ * that, the primary counts as alive as long as its report is in etcd.
  */
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;
@@ -37,7 +37,7 @@ export class SecondOpinion {
     return this.#question;
   }
 
-  /** The host of the primary does not answer, but the primary has answered, and its report is still in etcd. */
+  /** The primary is not reachable directly, but it has answered through etcd, and its report is still there. */
   get isAnswered(): boolean {
     const { question } = this;
     const name = this.#options.primary();
@@ -45,7 +45,7 @@ export class SecondOpinion {
     return this.#isOpen && reports.some((report) => report.name === name && report.answers >= question);
   }
 
-  /** The host of the primary does not answer, and the primary has not answered either. */
+  /** The primary is not reachable directly, and has not answered through etcd either. */
   get isUnanswered(): boolean {
     return !this.isAnswered && this.#isOpen;
   }

@@ -18,7 +18,11 @@ import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
-/** After each failed claim, the next claim is valid for twice as long, but never longer than this. */
+/**
+ * The record in etcd names the primary and the members that may be promoted. Before its promotion, a standby reserves a
+ * timeline in the record. This is a "claim". After each failed claim, the next one is valid for twice as long, up to
+ * this limit.
+ */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
 /**
@@ -34,7 +38,7 @@ export interface SharedStateOptions {
   readonly member: string;
   readonly record: Pick<EntitlementStore, 'follow'>;
   readonly coordination: Pick<CoordinationStore, 'follow'>;
-  /** Keeps the newest record that this member has seen, outside of etcd and of the data directory. */
+  /** Stores the newest record that this member has seen. The file is outside the data directory. */
   readonly memory: {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
     write(seen: SeenRecord): Promise<void>;
@@ -51,7 +55,7 @@ export class SharedState {
   #record: EntitlementReading | undefined;
   #coordination: Coordination | undefined;
   #seen: SeenRecord | undefined;
-  /** The open claim, and when this member first saw it. */
+  /** The claim of the promotion in progress, and when this member first saw it. */
   #claim: (Claim & { readonly since: Milliseconds }) | undefined;
   /** How many claims of each member have failed since the last promotion. */
   readonly #failedClaims = new Map<string, number>();
@@ -96,7 +100,7 @@ export class SharedState {
   }
 
   /**
-   * Wait for this promise before you act on the record.
+   * Resolves when the newest record is stored on this host. Wait for that before you act on the record.
    * @throws PgcmError if this member could not store the newest record that it has seen
    */
   get remembered(): Promise<void> {
@@ -113,7 +117,7 @@ export class SharedState {
     return monotonic() - (this.#options.heardAt() ?? 0);
   }
 
-  /** Whether another member, or an earlier process of this member, may still become the next primary. */
+  /** Whether a promotion has begun, and its claim is still valid. The claim may come from any member, even this one. */
   get isClaimed(): boolean {
     const claim = this.#claim;
     const failed = [...this.#failedClaims.values()].reduce((sum, count) => sum + count, 0);
@@ -155,8 +159,8 @@ export class SharedState {
   }
 
   /**
-   * Whether clients wait until another member is the primary. Then this member does not even look at the cluster,
-   * because each look and each report costs the other members time, too.
+   * Whether a switchover to another member has just begun. During that time, the control loop of this member pauses,
+   * because its checks and reports would slow down the other members while clients wait.
    */
   get clientsWaitForAnother(): boolean {
     const move = this.#coordination?.moves.find(({ to }) => to !== this.#options.member);
@@ -175,7 +179,9 @@ export class SharedState {
     ]);
   }
 
-  /** Also called after this member has written the record, because the watch reports the new record a little later. */
+  /**
+   * Accepts a record from the etcd watch. This member also passes its own writes here, because the watch lags a little.
+   */
   see(reading: EntitlementReading): void {
     if (reading.kind === 'record' && this.#record?.kind === 'record') {
       if (reading.revision < this.#record.revision) return;

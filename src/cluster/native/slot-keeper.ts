@@ -49,7 +49,7 @@ export class SlotKeeper {
     this.#work = { abort, done: this.#update(others, primary, abort.signal) };
   }
 
-  /** Ends the work. Only one operation of the server may run at a time. */
+  /** Cancels a running update, because only one operation on PostgreSQL may run at a time. */
   async end(): Promise<void> {
     this.#work?.abort.abort();
     await this.#work?.done;

@@ -23,7 +23,7 @@ export class StreamCheck {
   readonly #options: StreamCheckOptions;
   /** The primary in the current configuration of this standby. Undefined: not known since pgcm was started. */
   follows: Upstream | undefined;
-  /** Since when this standby does not stream, although the primary works. */
+  /** When pgcm first saw that this standby does not stream from the working primary. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
   #comparison:
@@ -40,7 +40,7 @@ export class StreamCheck {
     return result?.kind === 'differs' ? result.why : '';
   }
 
-  /** Whether only a copy of the data can remove this difference. */
+  /** Whether the standby needs a full copy of the primary, because pg_rewind cannot repair it. */
   get needsCopy(): boolean {
     const result = this.#comparison?.result;
     return result?.kind === 'differs' && result.needsCopy === true;

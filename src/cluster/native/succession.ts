@@ -8,10 +8,10 @@ export interface Candidate {
 }
 
 /**
- * How many other candidates should try before this member to become the next primary. A candidate that has failed comes
- * after the others, so that it cannot block them for ever. Then the candidate with the most WAL comes first, because
- * the others can follow it without a repair. All members must come to the same order. So the WAL counts only if it is
- * known for all candidates. Otherwise the names decide.
+ * Returns how many candidates come before this member in the order of promotion. Candidates with fewer failed
+ * promotions come first, so that a broken one cannot block the others for ever. In a tie, the candidate with the most
+ * WAL comes first, because the others can follow it without pg_rewind. All members must calculate the same order. So
+ * WAL positions count only if all of them are known. Any remaining tie is decided by name.
  */
 export function placeOf(member: string, candidates: readonly Candidate[]): number {
   const isWalKnown = candidates.every(({ position }) => position !== 0n);

@@ -3,9 +3,9 @@ import type { Coordination, ListedMember, MemberReport } from '../../domain/coor
 import type { Entitlement } from '../../domain/entitlement.js';
 
 export interface Known {
-  /** The record of who may be promoted, if it can be trusted. */
+  /** The record in etcd that names the primary and the promotable members. Undefined if it is missing or untrusted. */
   readonly record: Entitlement | undefined;
-  /** Why the record in etcd cannot be trusted. Undefined: etcd has no record, or a record that can be trusted. */
+  /** Why the record in etcd cannot be trusted. Undefined if the record is fine or does not exist. */
   readonly whyNone: string | undefined;
   readonly coordination: Pick<Coordination, 'members' | 'reports'>;
   /** Whether etcd answers. */

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { withEither } from '../../util/deadline.js';
 
-/** What Pacemaker wants. The resource agent passes it on. */
+/** An action that Pacemaker requests, such as start or promote. The resource agent forwards it to pgcm. */
 export interface Order {
   readonly action: string;
   /** The name of this node in Pacemaker. */
@@ -22,7 +22,7 @@ export interface Answer {
   readonly text?: string | undefined;
 }
 
-/** A longer request does not come from the resource agent. */
+/** The maximum length of a request, in characters. The resource agent never sends more. */
 const LONGEST = 100_000;
 
 /**
@@ -30,8 +30,8 @@ const LONGEST = 100_000;
  * environment variables of the agent as NAME=VALUE. An empty line ends the request. The first line of the answer is the
  * exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
- * If pgcm stops during an action, it sends no answer. Then the agent tries again, or looks at PostgreSQL and stops it
- * itself. An error as the answer would be worse, because Pacemaker fences the node after a failed stop.
+ * If pgcm stops during an action, it sends no answer. Then the agent tries again, or checks or stops PostgreSQL without
+ * pgcm. Answering with an error would be worse, because Pacemaker fences the node after a failed stop.
  */
 export function serveAgent(
   socket: Socket,

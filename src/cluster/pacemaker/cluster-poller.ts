@@ -6,7 +6,7 @@ import { WakeUp } from '../../util/wake-up.js';
 export interface ClusterPollerOptions {
   /** Starts crm_mon. */
   readonly look: (signal: AbortSignal) => Promise<ClusterView>;
-  /** Work that can wait until nothing happens in the cluster. This function must not throw. */
+  /** Does work that is not urgent. Called only while the cluster is idle. This function must not throw. */
   readonly whenCalm?: (signal: AbortSignal) => Promise<void>;
   /** The time between two polls while nothing happens (pacemaker-poll-interval). */
   readonly pollInterval: Milliseconds;
@@ -16,7 +16,7 @@ export interface ClusterPollerOptions {
  * How often pgcm polls Pacemaker:
  *     calm       once per poll interval
  *     expecting  often, because this node is about to be promoted, and pgcm needs a recent view at that moment
- *     settling   most often, because this node was promoted, and clients wait until the new route is published
+ *     settling   most often, because this node was promoted, and clients wait until its address is published
  */
 type Pace = 'calm' | 'expecting' | 'settling';
 
@@ -30,9 +30,8 @@ const SETTLING: { readonly interval: Milliseconds; readonly span: Milliseconds }
 };
 
 /**
- * When the primary begins to move, pgcm does not poll for the time `span`, because a poll would slow down the move.
- * Most moves end within this time. After that, pgcm polls for at least the time `awakeAfter` before it stops polling
- * again. So pgcm notices a move that fails.
+ * When the primary begins to move, polling pauses for `span`, because a poll would slow down the move. Most moves end
+ * within this time. Two such pauses are at least `awakeAfter` apart, so that pgcm notices a failed move.
  */
 const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } = {
   span: 2_000,
@@ -40,8 +39,7 @@ const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } =
 };
 
 /**
- * If the newest view is outdated, but no client waits for a new view, the next poll begins after this time. So the poll
- * does not slow down proxies that are applying a new route.
+ * The delay before an extra poll that no client is waiting for. It lets the proxies switch to the new primary first.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 

@@ -15,8 +15,8 @@ export interface Preference {
   /** The name of the node. Undefined: the preference does not name exactly one node. */
   readonly node: string | undefined;
   /**
-   * When the preference expires, in ms since 1970 on the wall clock. Undefined: it has no end, or pgcm does not
-   * understand its end.
+   * When the preference expires, in ms since 1970 on the wall clock. Undefined: it never expires, or pgcm cannot parse
+   * the date.
    */
   readonly end: number | undefined;
 }

@@ -1,10 +1,10 @@
 import { decide, decisions, type Decision, type View } from '../native/decide.js';
 import type { Order } from './agent-socket.js';
 
-/** Pacemaker makes these decisions. */
+/** These rows of the decision table (native/decide.ts) are left out, because Pacemaker handles these cases. */
 const PACEMAKER_DECIDES = ['cut-off', 'no-cluster', 'requested', 'lost', 'incomplete'];
 
-/** Without a record, the members start as standbys, and then create the first record. */
+/** In a new cluster, etcd has no record of who may be promoted. The members start as standbys, and then create it. */
 const NEW_CLUSTER: Decision = {
   name: 'new-cluster',
   when: { record: 'missing' },
@@ -35,13 +35,13 @@ export interface Situation {
   readonly view: View;
   /** The name of the resource. Undefined: the agent has not sent it since pgcm was started. */
   readonly resource: string | undefined;
-  /** The parameters of the resource. Undefined: as above. */
+  /** The parameters of the resource. Undefined until the agent has sent them. */
   readonly parameters: Order['parameters'] | undefined;
   /** How the data of this member differ from the data of the primary. */
   readonly difference: string;
   /** pg_rewind cannot remove this difference. */
   readonly needsCopy: boolean;
-  /** A rewind was refused, and a copy would delete changes that perhaps no other member has. */
+  /** pg_rewind was refused. A new copy of the primary could destroy changes that exist only on this member. */
   readonly hasOwnChanges: boolean;
 }
 

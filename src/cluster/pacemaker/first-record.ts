@@ -3,7 +3,7 @@ import type { StandbyData } from '../../domain/server.js';
 
 export interface FirstRecordOptions {
   readonly member: string;
-  /** All members, also this one. */
+  /** All members, including this one. */
   readonly members: readonly string[];
   /** The number of nodes for PostgreSQL in the configuration of Pacemaker (clone-max). */
   readonly instances: number;
@@ -13,11 +13,11 @@ export interface FirstRecordOptions {
 }
 
 /**
- * A new cluster has no record of who may be promoted. When all members answer, the member with the most WAL creates the
- * record. If several members have the same WAL, the member whose name comes first creates the record.
+ * In a new cluster, etcd has no record of who may be promoted. When all members answer, the member with the most WAL
+ * creates the record. If several members have the same WAL, the member whose name comes first creates the record.
  *
  * If the last primary were missing in the list of members on this host, its newest commits would be lost. So the
- * number of members in the list must be clone-max of the resource, which is the same on all nodes.
+ * number of members in the list must equal the resource's clone-max, which is the same on all nodes.
  * @returns why there is no record yet. Undefined: another member creates it, or it was created
  */
 export async function createFirstRecord(

@@ -17,7 +17,7 @@ export interface Situation {
    * failed.
    */
   readonly lockFile: string | undefined;
-  /** The wall clock, in ms since 1970. Constraints end at a date. */
+  /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
   readonly now: number;
 }
 

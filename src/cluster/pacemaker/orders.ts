@@ -29,7 +29,7 @@ const OTHERS_FIRST: Milliseconds = 5_000;
 /** A standby that does not stream is reported after this time. */
 const STREAMS_SOON: Milliseconds = 10_000;
 
-/** How often to try to create the first record. */
+/** How often to try to create the first record in etcd. The record lists the members that may be promoted. */
 const FIRST_RECORD: Milliseconds = 1_000;
 
 export interface OrdersOptions {
@@ -56,11 +56,13 @@ export class Orders implements Director {
    * when PostgreSQL runs. So after a crash, Pacemaker decides again.
    */
   #mayStart = false;
-  /** The last look has shown that this member may be promoted. */
+  /** The last check has shown that this member may be promoted. */
   #isPromotable = false;
   /** PostgreSQL is down, and the control loop cannot start it. */
   #isBlocked = false;
-  /** Undefined: pgcm was started, or has just carried out an order, and has not looked at PostgreSQL yet. */
+  /**
+   * The last known state of PostgreSQL. After pgcm starts, and after each order, it is undefined until the next check.
+   */
   readonly #found = new Latest<Report | undefined>(undefined);
   readonly #waiting: (() => Promise<void>)[] = [];
   #interrupt = new AbortController();
@@ -97,13 +99,13 @@ export class Orders implements Director {
 
   onReport(local: LocalView, doing: string, problem: string | undefined): void {
     this.#found.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
-    // PostgreSQL has died. Pacemaker should not notice this only at the next monitor action.
+    // PostgreSQL has died. Tell Pacemaker now, instead of waiting for the next monitor action.
     if (isDown(local.state) && !this.#mayStart) this.#rate(local);
   }
 
   /**
-   * Each change of a value makes Pacemaker plan again, which takes time while clients wait. So most changes are only
-   * sent during a monitor action.
+   * Sends the promotion score and the state of this member to Pacemaker. Each change makes Pacemaker's scheduler run,
+   * which takes time while clients wait. So most changes are only sent during a monitor action.
    */
   #rate(local: LocalView): void {
     const { member, scores } = this.#options;
@@ -111,7 +113,7 @@ export class Orders implements Director {
     if (local.streams) this.#streamedAt = monotonic();
     // When the primary is replaced, all standbys lose their connection for a moment.
     const streams = local.state === 'standby' && monotonic() - this.#streamedAt < STREAMS_SOON;
-    // Without an answer of etcd, it is not known who may be promoted.
+    // Until etcd has answered, pgcm does not know who may be promoted.
     if (shared?.record === undefined || !local.isKnown || monotonic() < this.#refusedUntil) return;
     const rating = rate({
       member,
@@ -152,7 +154,7 @@ export class Orders implements Director {
     }
   }
 
-  /** Interrupts the control loop, because only one operation of the server may run at a time. */
+  /** Interrupts the control loop, because only one operation on PostgreSQL may run at a time. */
   #instead(work: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#waiting.push(() => {
@@ -190,7 +192,8 @@ export class Orders implements Director {
       this.#instances = order.instances;
     }
     try {
-      // After a failed stop, Pacemaker fences the node. So these three actions work even if the two names differ.
+      // After a failed stop, Pacemaker fences the node. So these three actions work even if Pacemaker and pgcm use
+      // different names for this node.
       if (node !== member && !['monitor', 'stop', 'demote'].includes(action)) {
         const text = `Pacemaker calls this node ${node}, and pgcm calls it ${member}: set member-name = "${node}"`;
         throw new PgcmError('usage', text);
@@ -245,7 +248,7 @@ export class Orders implements Director {
 
   /**
    * Waits until PostgreSQL accepts connections, but not longer than STARTS_WITHIN.
-   * @param isEnough true: return now, even if PostgreSQL accepts no connections yet
+   * @param isEnough if it returns true, the wait ends, even if PostgreSQL accepts no connections yet
    */
   async #untilUp(isEnough: () => boolean, signal: AbortSignal): Promise<void> {
     const end = monotonic() + STARTS_WITHIN;
@@ -285,7 +288,7 @@ export class Orders implements Director {
       await this.#untilUp(() => false, signal);
       await this.#instead(async () => {
         if (this.#parts === undefined) return;
-        // Clients wait, so do not look again without need.
+        // Clients are waiting. So skip this check if the member is already known to be promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
         // In a planned move, the old primary has reported that it is no longer the primary. A lost host cannot do that.
@@ -303,7 +306,7 @@ export class Orders implements Director {
     } catch (error) {
       // With its old score, Pacemaker would try to promote this member again, instead of another one.
       this.#refusedUntil = monotonic() + OTHERS_FIRST;
-      // If somebody else has changed the score, the last sent value is not the current one.
+      // Send the score even if pgcm has sent the same value before, because somebody else may have changed it.
       scores.forget();
       await scores.set('-INFINITY');
       throw error;
@@ -311,7 +314,7 @@ export class Orders implements Director {
   }
 
   /**
-   * @returns whether this member is the primary already. If not, it may be promoted now
+   * @returns true if this member is already the primary, and false if it may be promoted now
    * @throws PgcmError `refused` if this member must not be promoted
    */
   async #isPrimary({ observer, shared }: DirectedParts, signal: AbortSignal): Promise<boolean> {
@@ -343,7 +346,8 @@ export class Orders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      // After a restart of pgcm, a slow primary would otherwise count as a standby, and Pacemaker would restart it.
+      // Answer only when the state is known. Otherwise, after a restart of pgcm, a slow primary would count as a
+      // standby, and Pacemaker would restart it.
       if (report.isKnown) {
         return answerOf(report, this.#options.member, this.#mayStart, this.#parts?.shared.trusted);
       }

@@ -27,7 +27,7 @@ export interface PacemakerConfig {
   readonly 'pacemaker-resource': string;
   /** The timeout for one program that only reads. */
   readonly 'pacemaker-get-timeout': Milliseconds;
-  /** This option is set only for commands that follow the cluster. */
+  /** This option is set only for commands that poll Pacemaker. */
   readonly 'pacemaker-poll-interval'?: Milliseconds;
   /** The resource agent that runs PostgreSQL. */
   readonly 'pacemaker-agent'?: 'stock' | 'pgcm';
@@ -53,7 +53,7 @@ const LOOK_AGAIN: Milliseconds = 200;
 const SETTLED_WITHIN: Milliseconds = 20_000;
 
 /**
- * Pacemaker, through its own command line tools. These tools read the CIB of this host. So pgcm gets a view of the
+ * Talks to Pacemaker through its command line tools. These tools read the CIB of this host. So pgcm gets a view of the
  * cluster without asking another node.
  */
 export class Pacemaker implements ClusterManager {

@@ -13,7 +13,7 @@ export type Score = number | '-INFINITY';
 
 export interface Situation {
   readonly member: string;
-  /** The record of who may be promoted. Undefined: there is none, or it cannot be trusted. */
+  /** The record in etcd that lists who may be promoted. Undefined: there is none, or it cannot be trusted. */
   readonly record: Entitlement | undefined;
   readonly local: LocalView;
   /** Pacemaker has demoted or started this member, and PostgreSQL does not run as a standby yet. */
@@ -27,7 +27,7 @@ export interface Rating {
   /** Undefined: the score stays as it is. */
   readonly score: Score | undefined;
   readonly state: string;
-  /** In the words of ocf:heartbeat:pgsql, because monitoring programs know these words. */
+  /** The replication state. It uses the same values as ocf:heartbeat:pgsql, because monitoring programs know them. */
   readonly dataStatus: string;
 }
 
@@ -50,8 +50,8 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
       return { score, state: 'wal receiver not streaming', dataStatus: 'DISCONNECT' };
     }
     default: {
-      // In a switchover, a change would make Pacemaker plan again, while clients wait. But if the primary has
-      // died, Pacemaker has to promote another member.
+      // Send nothing during a switchover, because a change would make Pacemaker's scheduler run while clients wait. If
+      // the primary has died, send -INFINITY, so that Pacemaker promotes another member.
       if (comesBack && hasSuccessor) return undefined;
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';
       return { score: '-INFINITY', state, dataStatus: 'DISCONNECT' };
@@ -59,14 +59,16 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
   }
 }
 
-/** Higher than the score of every earlier primary. Otherwise Pacemaker would move the primary back. */
+/** Each new primary gets a higher score than all earlier ones. Otherwise Pacemaker would move the primary back. */
 export function primaryScore(timeline: number): number {
   return 1_000 + timeline;
 }
 
 const LIMIT: Milliseconds = 10_000;
 
-/** Pacemaker forgets the values of a node that it has lost. */
+/**
+ * Unchanged values are sent again after this time, because Pacemaker forgets them if it loses contact with the node.
+ */
 const REPEAT: Milliseconds = 15_000;
 
 interface Sent {
@@ -80,7 +82,7 @@ export class Scores {
   readonly #log: Log;
   readonly #problems = new LogOnce();
   readonly #sent = new Map<string, Sent>();
-  /** The name of the resource. Undefined until the resource agent has asked something. */
+  /** The name of the resource. Undefined until the resource agent has sent its first request. */
   resource: string | undefined;
 
   constructor(log: Log) {
@@ -109,7 +111,7 @@ export class Scores {
     const sent = this.#sent.get(name);
     if (resource === undefined) return;
     if (sent?.value === value && monotonic() - sent.at < REPEAT) return sent.done;
-    // Two programs at once could overtake each other.
+    // Wait for the previous attrd_updater. Otherwise the older value could arrive last.
     const done = (sent?.done ?? Promise.resolve()).then(() => this.#update(name, value));
     this.#sent.set(name, { value, done, at: monotonic() });
     await done;

@@ -6,7 +6,7 @@ import type { Members } from './members.js';
 
 export interface ClusterPollerOptions {
   readonly members: Members;
-  /** The time between two questions to a member while nothing happens (patroni-poll-interval). */
+  /** The time between two polls of a member while the cluster is idle (patroni-poll-interval). */
   readonly interval: Milliseconds;
 }
 

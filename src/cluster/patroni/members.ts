@@ -109,9 +109,8 @@ export class Members {
   }
 
   /**
-   * Asks a member whether it is the primary. The answer is not older than this call, with one exception: if the member
-   * has just failed to answer in time, this failure is returned again, because another question would delay every
-   * check. Never throws.
+   * Asks a member whether it is the primary. If a request to this member has just timed out, the method returns that
+   * failure instead, so that a hanging member does not delay every check. Never throws.
    */
   async ask(member: string, signal: AbortSignal): Promise<News> {
     const last = this.#news.get(member);
@@ -195,7 +194,7 @@ export class Members {
   }
 
   /**
-   * The view of the cluster that follows from the answers so far. Undefined: pgcm does not know yet who is the primary,
+   * Builds a view of the cluster from the answers so far. Undefined: pgcm does not know yet who is the primary,
    * because not all members have answered.
    * @throws PgcmError `unavailable` if the leader does not answer
    */

@@ -47,8 +47,8 @@ interface Shared {
 }
 
 /**
- * Patroni, through its REST API. pgcm reads the state of the cluster, and requests switchovers. pgcm never writes to
- * the keys of Patroni.
+ * Talks to Patroni through its REST API. pgcm reads the state of the cluster, and requests switchovers. pgcm never
+ * writes to the keys of Patroni.
  */
 export class Patroni implements ClusterManager {
   readonly name = 'patroni';

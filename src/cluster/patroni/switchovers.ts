@@ -28,7 +28,7 @@ const ANSWER: Milliseconds = 5_000;
  */
 const DECISION: Milliseconds = 15_000;
 
-/** At first, pgcm schedules a switchover for this long after the request. Patroni refuses times in the past. */
+/** The first attempt schedules the switchover this far in the future. Patroni refuses times in the past. */
 const SOON: Milliseconds = 50;
 
 /** After a request was written, Patroni's store may need this long to show it. */
@@ -38,9 +38,10 @@ const SHOWN: Milliseconds = 1_000;
 const A_MINUTE: Milliseconds = 60_000;
 
 /**
- * Requests switchovers through POST /switchover. pgcm schedules each switchover for some milliseconds later, because
- * Patroni stores a scheduled request and shows it to everybody. So no `pgcm supervise` has to remember the request.
- * Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the switchover.
+ * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds in the future,
+ * because Patroni stores a scheduled request and shows it to everybody. So no `pgcm supervise` has to remember the
+ * request. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the
+ * switchover.
  */
 export class Switchovers {
   readonly #parts: SwitchoverParts;
@@ -108,9 +109,8 @@ export class Switchovers {
    * Sends the request to the leader itself. After a request to another member, the leader would not act immediately.
    *
    * The leader refuses a time that is in the past according to its own clock. The leader reports its clock only in
-   * whole seconds. So the first attempt uses the time of this host. If this time is not within the second that the
-   * leader has reported, pgcm uses the nearest time within this second. If the leader refuses the time, the next
-   * attempt uses a later time.
+   * whole seconds. So pgcm estimates the leader's time: it takes the time of this host, and limits it to the second
+   * that the leader has reported. If the leader refuses the time, the next attempt uses a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -157,7 +157,7 @@ export class Switchovers {
   }
 
   /**
-   * Returns when there is a primary that Patroni is not about to stop.
+   * Waits until the cluster has a primary and no switchover is pending.
    *
    * pgcm never deletes a request. Patroni would allow the deletion even if Patroni is already about to stop the
    * primary. Then nothing would warn pgcm of the stop. So this call waits until Patroni has decided, which does not

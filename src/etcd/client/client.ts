@@ -140,7 +140,7 @@ export class Etcd {
   }
 
   /**
-   * Writes `then` if all conditions in `compare` are true.
+   * Runs the operations in `then` if all conditions in `compare` are true.
    * @throws PgcmError `in-doubt`, or an error of `read`
    */
   async txn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
@@ -244,9 +244,9 @@ export class Etcd {
   }
 
   /**
-   * Adds the members that have joined etcd, and then chooses the member for the next calls. The member on this host is
-   * the best choice. The member on the primary's host is the last choice, because pgcm needs etcd immediately if that
-   * host is lost.
+   * Discovers new etcd members, and then chooses the member for the next calls. The member on this host is the best
+   * choice. The member on the primary's host is the last choice, because pgcm needs etcd immediately if that host is
+   * lost.
    */
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
     await this.#members.update(signal, async (member, limits) => {
@@ -264,7 +264,8 @@ export class Etcd {
   async leadElsewhere(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
-    // Not through `repeatable`: a member without a majority also answers this call. Then etcd would seem to work.
+    // Do not use `repeatable`, which treats any answer as proof that etcd works. A member answers this call even
+    // without quorum.
     return leadElsewhere(current, { signal, timeout: this.timeout });
   }
 

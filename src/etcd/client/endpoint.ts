@@ -50,7 +50,7 @@ function endpointOf(text: string, url: URL, tls: EtcdTls | undefined): Endpoint 
   const address = url.hostname.replace(/^\[|\]$/g, '');
   const credentials = (): grpc.ChannelCredentials =>
     secure ? tlsCredentials(tls, address) : grpc.credentials.createInsecure();
-  // If the certificates are invalid, this call throws now, and not only when the client connects.
+  // If the certificates are invalid, this call throws now instead of at the first connection.
   credentials();
   return {
     url: `${url.protocol}//${hostPort}`,

@@ -28,7 +28,7 @@ const TOKEN = /invalid auth token|user name is empty|revision of auth store is o
 /** gRPC uses these messages for calls that it did not send. */
 const NOT_SENT = /^(No connection established|Channel closed before call started|Name resolution failed)/;
 
-/** A new member of etcd does not execute calls until it may vote. Another member can execute the call. */
+/** A learner (a new etcd member that cannot vote yet) refuses calls. Another member can execute the call. */
 const LEARNER = /not supported for learner/;
 
 /** Converts a gRPC error. */

@@ -17,10 +17,10 @@ export type GuardedOutcome =
   | { readonly kind: 'guarded' };
 
 /**
- * A key in etcd. etcd applies a write only if nobody has changed the key since this process last read or wrote it. So
- * if the answer to a write is lost, it is safe to repeat the write, even on another member. And if a frozen member
- * applies a write late, this write cannot overwrite a newer value. If somebody else has changed the key, this class
- * reads the key and writes again. Otherwise a write takes one round trip.
+ * A key that is written with compare-and-swap: etcd applies a write only if nobody has changed the key since this
+ * process last read or wrote it. So if the answer to a write is lost, it is safe to repeat the write, even on another
+ * member. And if a frozen member applies a write late, this write cannot overwrite a newer value. If somebody else has
+ * changed the key, this class reads the key and writes again. Otherwise a write takes one round trip.
  *
  * Only one write may run at a time.
  */

@@ -10,14 +10,14 @@ export type LeaseCalls = Pick<Etcd, 'name' | 'closed' | 'grantLease' | 'keepAliv
 /** The delay before a failed renewal is repeated. */
 const RETRY: Milliseconds = 200;
 
-/** A lease counts as lost if it was not renewed for this part of its time to live. */
+/** A lease counts as lost if it was not renewed for this fraction of its time to live. */
 const COUNTED = 0.9;
 
 /**
- * A lease that is renewed until it is released. `lost` is aborted before the lease can expire in etcd. To guarantee
- * this, the time to live counts from the moment when this process sent the last successful renewal, not from the answer
- * of etcd. A tenth of the time to live is kept as a reserve. Times are measured on the monotonic clock. If somebody
- * revokes the lease in etcd, `lost` is aborted at the next renewal.
+ * A lease that is renewed until it is released. The signal `lost` is aborted before the lease can expire in etcd. To
+ * guarantee this, the time to live counts from the moment when this process sent the last successful renewal, not from
+ * the answer of etcd. A tenth of the time to live is kept as a reserve. Times are measured on the monotonic clock. If
+ * somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -36,7 +36,7 @@ export class Lease {
   static async grant(etcd: LeaseCalls, ttl: number, signal: AbortSignal): Promise<Lease> {
     const sentAt = monotonic();
     const granted = await etcd.grantLease(ttl, signal);
-    // etcd may choose another time than the requested one. The shorter of the two times is always safe.
+    // etcd may grant a different time to live than requested. The shorter of the two times is always safe.
     const lease = new Lease(etcd, granted.id, Math.min(ttl, granted.ttl) * 1_000, sentAt);
     lease.#keeping = lease.#keep();
     return lease;
@@ -53,8 +53,8 @@ export class Lease {
 
   /**
    * Aborted with a `lock-lost` error when the lease may have ended. Read this property again before each action that
-   * needs the lease, because reading it checks the clock. The timer alone can be late if this process was frozen or
-   * busy.
+   * needs the lease: each read checks whether the lease has run out. The timer alone can be late if this process was
+   * frozen or busy.
    */
   get lost(): AbortSignal {
     this.check();

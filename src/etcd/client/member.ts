@@ -115,12 +115,13 @@ export class Member {
     } catch (error) {
       if (!(error instanceof MemberFailure)) throw error;
       // Without a token, etcd uses the name in the client certificate as the user. If authentication is enabled while
-      // we are connected, etcd therefore reports a missing right, not a missing token.
+      // we are connected, etcd therefore reports "permission denied" instead of a missing token.
       const noToken = this.#options.auth !== undefined && metadata.get('token').length === 0;
       const denied = noToken && error.message.includes('permission denied');
       if (error.kind !== 'bad-token' && !denied) throw error;
       if (this.#options.auth === undefined) {
-        // etcd refuses a call that arrives while an administrator changes its users. The client certificate stays valid.
+        // etcd refuses a call that arrives while an administrator changes etcd's users. The client certificate is still
+        // valid, so repeat the call.
         if (error.message.includes('revision of auth store is old')) return await call(metadata);
         throw new MemberFailure(
           'refused',

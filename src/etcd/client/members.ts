@@ -59,10 +59,10 @@ export class Members {
   }
 
   /**
-   * Adds the members that have joined etcd, once a minute at most.
+   * Adds new members from etcd's member list. Reads this list at most once a minute.
    *
-   * pgcm uses the list of etcd only if this list contains the URL in use. Otherwise pgcm probably reaches etcd through a
-   * proxy or another network, and cannot reach the URLs in the list.
+   * pgcm uses the list only if it contains the URL that pgcm is connected to. Otherwise pgcm probably reaches etcd
+   * through a proxy or another network, and cannot reach the URLs in the list.
    */
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     const current = this.#current;
@@ -74,7 +74,7 @@ export class Members {
       const added = urls.filter((url) => !this.#members.some((member) => member.url === url));
       if (added.length > 0) this.#members = [...this.#members, ...this.#open(added)];
     } catch (error) {
-      // Without the list, the known members are enough.
+      // If the list cannot be read, continue with the known members.
       if (!(error instanceof MemberFailure)) throw error;
     }
   }
@@ -92,9 +92,7 @@ export class Members {
     return this.#rounds(what, signal, monotonic() + timeout, call);
   }
 
-  /**
-   * From now on, prefers members on hosts with a low rank. If a better member than the current one answers, uses it.
-   */
+  /** From now on, prefers members on hosts with a low rank. Switches to a member with a lower rank if one answers. */
   async prefer(
     rank: (host: string) => number,
     signal: AbortSignal,
@@ -323,7 +321,7 @@ export class Members {
     }
   }
 
-  /** `no answer within 3s` if all members have the same problem, otherwise one message for each member. */
+  /** Returns one message if all members have the same problem. Otherwise returns a message for each member. */
   #said(failures: readonly MemberFailure[]): string {
     const texts = new Set(failures.map(({ message }) => message));
     if (texts.size === 1 && failures.length === this.#members.length) return [...texts].join();

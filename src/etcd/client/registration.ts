@@ -128,8 +128,8 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // This write has no guard. So this outcome means that another process created the key and deleted it again
-        // during this write. Write again.
+        // This write has no extra conditions. So `guarded` can only mean that another process created the key and
+        // deleted it again during this write. Write again.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);

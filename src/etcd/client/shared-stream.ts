@@ -25,9 +25,9 @@ export interface Watcher {
 type GrpcStream = Awaited<ReturnType<WatchClient['watch']>>;
 
 /**
- * The stream for all watches of a client on one member. For etcd, a stream costs more than the watches on it. Also, one
- * progress request checks all watches: etcd answers this request even if no key has changed. When the stream ends, all
- * its watches end.
+ * One gRPC stream that carries all of this client's watches on one etcd member. For etcd, a stream costs more than the
+ * watches on it. Also, one progress request checks all watches: etcd answers this request even if no key has changed.
+ * When the stream ends, all its watches end.
  *
  * etcd confirms new watches in the order of the requests. The answer contains the id of the watch.
  */
@@ -177,7 +177,7 @@ function canceled(member: Member, { compact_revision, cancel_reason }: IWatchRes
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
 }
 
-/** How often the member is asked to answer. */
+/** The time between two progress requests. */
 const INTERVAL: Milliseconds = 2_000;
 /** How long the answer may take. A healthy member answers much faster. The additional time is for a busy member. */
 const TIMEOUT: Milliseconds = 1_500;
@@ -223,9 +223,9 @@ class SignOfLife {
     this.#ask();
     if (this.#habit.answers === 'never' || this.#patience !== undefined) return;
     this.#patience = patientTimer(TIMEOUT, () => {
-      // A member that has never answered may be frozen, or its version may be too old to answer. Old versions must
-      // work. So only the first silence ends the stream. After that, this process expects answers only if the member
-      // has answered at least once.
+      // A member that has never answered may be frozen, or its version may be too old to answer. To support old
+      // versions, only the first timeout ends the stream. On later streams, there is no timeout until the member has
+      // answered once.
       if (this.#habit.answers === 'not-known') this.#habit.answers = 'never';
       this.#onSilence(`this member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });

@@ -46,9 +46,9 @@ export class View {
   }
 
   /**
-   * Whether the read returned a change that this view should already contain, but does not contain. Only a restore from
-   * a backup can cause that. This check finds the restore even if the revision of etcd is already higher than before
-   * the restore. The cluster id of etcd does not show a restore, because it can stay the same.
+   * Whether the read returned a change with an old revision that this view has never seen. Only a restore from a backup
+   * can cause that. This check finds the restore even if the revision of etcd is already higher than before the
+   * restore. The cluster id of etcd does not show a restore, because it can stay the same.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
     // The watch has delivered changes during the read. So this view cannot be compared with the result of the read.

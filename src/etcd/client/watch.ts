@@ -24,8 +24,8 @@ export interface FollowOptions extends ReadOptions {
   readonly range: Range;
   readonly log: Log;
   /**
-   * The revision of the caller's last write. `follow` needs it to notice a restore from a backup that lacks this write,
-   * even if the watch has not reported the write yet.
+   * The revision of the caller's last write. A restore of etcd from a backup may undo this write before the watch has
+   * reported it. With this revision, `follow` still notices the restore.
    */
   readonly written?: (() => Revision | undefined) | undefined;
   /** Called when the watch ended or a read failed. */
@@ -37,8 +37,8 @@ export interface Followed {
   /** The revision of this state. */
   readonly revision: Revision;
   /**
-   * Since the last report, etcd was restored from a backup or created anew. So this state may be older than the last
-   * reported state. Do not compare its revision with earlier revisions.
+   * True if etcd was restored from a backup or recreated after the last report. So this state may be older than the
+   * last reported state. Do not compare its revision with earlier revisions.
    */
   readonly restored: boolean;
 }
@@ -46,7 +46,7 @@ export interface Followed {
 /** The delay after a failure. It is short, because only the next attempt shows that etcd works again. */
 const BACKOFF: Backoff = { min: 20, max: 500 };
 
-/** After a watch has worked for this long, the delay begins at its minimum again. */
+/** After a watch has worked for this long, the retry delay is reset to its minimum. */
 const STEADY: Milliseconds = 5_000;
 
 /** While a problem lasts, its message is logged again after this time. */

@@ -111,7 +111,7 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
     return { reports: values, problems };
   }
 
-  /** Reads the names of the keys first: a report has several kilobytes, and usually there is no new report. */
+  /** First reads only the keys, because a report is several kilobytes long and there is usually no new one. */
   async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews> {
     const { kvs, revision } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const newest = newestFirst(kvs);

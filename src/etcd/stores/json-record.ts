@@ -153,8 +153,8 @@ export interface RecordReading<T> {
 type Parsed<T> = { readonly value: T } | { readonly problem: string };
 
 /**
- * Reads all records under a prefix. It parses only keys that have changed since the last call: a command that follows
- * 200 proxies receives all of them whenever one of them changes.
+ * Reads all records under a prefix. It parses only keys that have changed since the last call: a command that watches
+ * 200 proxies receives all 200 records whenever one of them changes.
  */
 export class RecordReader<T> {
   readonly #record: JsonRecord<T>;
@@ -162,7 +162,7 @@ export class RecordReader<T> {
   readonly #idOf: (value: T) => string | undefined;
   #parsed = new Map<string, { readonly revision: Revision; readonly parsed: Parsed<T> }>();
 
-  /** @param idOf returns the text that must follow the prefix in the key of a record; undefined: any text is valid */
+  /** @param idOf returns a record's id. The key must be the prefix plus this id. Without an id, any key is valid. */
   constructor(
     record: JsonRecord<T>,
     prefix: string,

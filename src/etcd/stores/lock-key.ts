@@ -62,7 +62,7 @@ export function describeHolder(owner: KeyValue): string {
   return `a switchover on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
 }
 
-/** Describes the holder in messages of this program, with the key to look at. */
+/** Describes the holder for pgcm's own messages. Includes the etcd key, so that an administrator can inspect it. */
 export function describeOwner(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
   const who =

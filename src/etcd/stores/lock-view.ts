@@ -53,8 +53,8 @@ export class EtcdLockView implements LockView {
 
   /**
    * Finds out whether somebody renews the lease. A living holder renews the lease after each third of the time to live,
-   * both in pgcm and in the Go client of etcd. So a lease that is not renewed within half of that time belongs to a
-   * dead process.
+   * both in pgcm and in the Go client of etcd. So a lease that is not renewed within half of the time to live belongs
+   * to a dead process.
    */
   async #watchLease(lease: LeaseId, signal: AbortSignal): Promise<'renewed' | 'ended' | 'silent'> {
     let begun = monotonic();
@@ -64,7 +64,7 @@ export class EtcdLockView implements LockView {
       const sentAt = monotonic();
       const left = await this.#etcd.leaseTimeToLive(lease, signal);
       if (left === undefined) return 'ended';
-      // A new leader of etcd extends all leases, also those of dead processes. So begin again.
+      // A new leader of etcd extends all leases, even those of dead processes. So restart the observation.
       if (left.term !== term) [term, begun, earliest] = [left.term, sentAt, Infinity];
       // Calculate when the lease ends, on the clock of this process. Without a renewal, this time stays the same, apart
       // from rounding.

@@ -19,7 +19,7 @@ const TTL: Milliseconds = 10_000;
 const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
- * The failover lock. Its keys are below the key with the address of the primary. pgsql-cluster-manager uses the same
+ * The failover lock. Its keys begin with the value of etcd-postgres-master-key. pgsql-cluster-manager uses the same
  * keys, so it cannot run a failover during a switchover of pgcm, and vice versa. See lock-key.ts.
  */
 export class EtcdFailoverLock implements FailoverLock {
@@ -153,7 +153,7 @@ function lostError(lease: Lease): PgcmError {
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
-  /** Writes that need the lock compare the create revision of this key. */
+  /** A write that needs the lock succeeds only if this key still has the same create revision. */
   readonly key: string;
   readonly revision: Revision;
   readonly #lease: Lease;
@@ -191,7 +191,7 @@ export class EtcdHeldLock implements HeldLock {
     return this.#lease.id;
   }
 
-  /** The prefix of the keys of all processes that hold the lock or wait for the lock. */
+  /** Every process that holds the lock or waits for it has a key with this prefix. */
   get prefix(): string {
     return this.key.slice(0, this.key.lastIndexOf('/') + 1);
   }

@@ -179,7 +179,7 @@ export interface ProxyIdentity {
 }
 
 /**
- * The registration of this proxy. It also adds the proxy to the list of proxies that were seen.
+ * The registration of this proxy. It also adds the proxy to the list of all proxies that have ever registered.
  * @throws PgcmError `usage` for an id that cannot be part of a key
  */
 export function proxyRegistration(

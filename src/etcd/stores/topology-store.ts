@@ -163,8 +163,8 @@ export class EtcdTopologyStore implements TopologyStore {
       return written ? { kind: 'published', revision: kv.modRevision } : undefined;
     }
     const routeKv = await this.#get(this.#options.routeKey, signal);
-    // If both keys have the same revision, one transaction has written them. If they also have the values of this call,
-    // it was the transaction of this call.
+    // If both keys have the same revision, one transaction has written them. If they also have the values that this
+    // call sent, then an earlier attempt of this call has succeeded.
     if (
       written &&
       routeKv?.modRevision === kv.modRevision &&

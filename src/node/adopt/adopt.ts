@@ -29,11 +29,11 @@ export interface AdoptOptions {
   readonly topologies: Pick<TopologyStore, 'read'>;
   /** Reads the data of this node, even if PostgreSQL is stopped. */
   readonly ownData: (signal: AbortSignal) => Promise<OwnData>;
-  /** The newest record that this node has seen. Undefined: this node has seen no record. */
+  /** A record in etcd lists who may be promoted. Returns the newest version that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
-   * pgcm runs PostgreSQL on all members. Then standbys may continue, because pgcm promotes no member without a valid
-   * record. But a running primary must be this node.
+   * True if pgcm runs PostgreSQL on all members. Then standbys may keep running, because pgcm needs a valid record to
+   * promote one. But only this node may run as a primary.
    */
   readonly isNative: boolean;
   /** If this is true, nothing is written. */
@@ -190,9 +190,8 @@ async function checkDown(
 }
 
 /**
- * Members that are down may have seen newer records than this node. Such a member ignores every record whose counter or
- * timeline is lower than in the newest record that the member has seen. Also, no timeline may be used twice. So the new
- * record skips some counters and timelines.
+ * Members that are down may have seen newer records than this node. A member ignores a record if it has already seen a
+ * higher counter or timeline. Also, no timeline may be used twice. So the new record skips some counters and timelines.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

@@ -37,7 +37,7 @@ export class ClientWaits {
     return [...this.#samples.values()].reduce((sum, sample) => sum + sample.clientsWaiting, 0);
   }
 
-  /** The longest wait of a client in this pause. If there is no pause now: in the last pause. */
+  /** The longest wait of a client in the current or most recent pause. */
   get longest(): Milliseconds {
     return Math.round(this.#longest);
   }

@@ -22,7 +22,7 @@ export function leadingTo(
 export interface Destination {
   readonly bouncers: readonly Bouncer[];
   readonly target: Address;
-  /** The pause of the failover API. It contains the databases that led to the old primary. */
+  /** The pause that was requested through the failover API. It lists the databases that led to the old primary. */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
   readonly commandTimeout: Milliseconds;

@@ -6,7 +6,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 
 export interface InspectedBouncer {
   readonly inspection: BouncerInspection;
-  /** The number of clients that wait for the databases that a pause affects. */
+  /** The number of waiting clients. Only the databases that a pause affects are counted. */
   readonly clientsWaiting: number;
 }
 

@@ -38,7 +38,7 @@ const GRACE: Milliseconds = 500;
 
 /**
  * Sends the commands of a pause to every PgBouncer. Only the pause manager uses this class. The pause manager calls one
- * method at a time, except for `shortenAgain`.
+ * method at a time, except for `shortenAfterReload`.
  */
 export class PauseExecutor {
   readonly waits = new ClientWaits();
@@ -197,8 +197,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Call this after a RELOAD. If the primary was lost, a login to its old address may just have failed. Then PgBouncer
-   * would not try the new address before server_login_retry has passed, which is 15 s by default.
+   * Shortens server_login_retry after a RELOAD. A login to the lost primary may have failed a moment ago. With the
+   * default value, PgBouncer would then wait 15 s before it tries the new address.
    */
   async shortenAfterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     await this.#logErrors(bouncer, (on) => this.#shorten(bouncer, on), signal);
@@ -219,8 +219,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. PgBouncer does not show a pause of
-   * all databases. So if all databases must be paused, each check sends PAUSE.
+   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. SHOW DATABASES does not reveal a
+   * global PAUSE. So if all databases must be paused, each check sends PAUSE.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;

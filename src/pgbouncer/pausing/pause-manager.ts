@@ -32,8 +32,8 @@ export interface PauseManagerOptions {
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
   /**
-   * Called before this process lifts the pauses that the previous process may have left. False: do not lift them,
-   * because they belong to another program.
+   * Called before this process lifts the pauses that the previous process may have left. Returns false if the pauses
+   * belong to another program and must stay.
    */
   readonly mayLift?: (signal: AbortSignal) => Promise<boolean>;
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
@@ -50,7 +50,7 @@ export interface PauseStatus {
   readonly reasons: readonly PauseReason[];
   /** How many clients waited at the last check. */
   readonly clientsWaiting: number;
-  /** The longest wait of a client in this pause. If there is no pause now: in the last pause. */
+  /** The longest wait of a client in the current or most recent pause. */
   readonly longestWait: Milliseconds;
 }
 
@@ -192,8 +192,8 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Ends a pause of the failover API. With a target, first waits until the PgBouncers lead to the target. Sends RESUME
-   * even if no pause is known, because another program may have paused PgBouncer.
+   * Ends a pause that was requested through the failover API. With a target, first waits until the PgBouncers lead to
+   * the target. Sends RESUME even if no pause is known, because another program may have paused PgBouncer.
    * @throws PgcmError `refused` if the PgBouncers do not lead to the target within `timeout`
    */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
@@ -213,7 +213,7 @@ export class PauseManager implements Service {
 
   /**
    * Call this after a RELOAD. PgBouncer then tries the new address immediately, even if a login to the old address has
-   * just failed. During a pause, this does nothing, because the RESUME does the same.
+   * just failed. During a pause, this method does nothing, because ending the pause has the same effect.
    */
   async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     if (!this.paused) await this.#executor.shortenAfterReload(bouncer, signal);
@@ -246,9 +246,9 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Sends RESUME until the PgBouncer answers. This is necessary even if the PgBouncer seems to run, because PgBouncer
-   * does not show a pause of all databases. Each attempt is a separate entry in the queue. So if the PgBouncer is down,
-   * a new pause can begin between two attempts.
+   * Repeats RESUME until the PgBouncer answers. pgcm cannot check first whether RESUME is needed, because SHOW
+   * DATABASES does not reveal a global PAUSE. Each attempt is a separate entry in the queue. So if the PgBouncer is
+   * down, a new pause can begin between two attempts.
    */
   async #liftLeftover(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;

@@ -47,7 +47,7 @@ export class Connection {
    */
   static start(options: PostgresOptions, onEnd: () => void = () => undefined): Connection {
     const { socketDir: host, timeout, isReplication = false } = options;
-    // The types of pg do not know this parameter.
+    // The type definitions of the library pg lack this parameter.
     const replication = isReplication ? { replication: 'database' } : {};
     const made = newClient({ ...options, host }, { connectionTimeoutMillis: timeout, ...replication });
     return new Connection(options, made, onEnd);
@@ -173,7 +173,7 @@ export function postgresError(what: string, error: unknown): PgcmError {
   return new PgcmError('unavailable', `${what}: ${describeError(error)}`, { cause: error });
 }
 
-/** The value of a column. If the value is null or not a text, the result is an empty string. */
+/** Returns the value of a text column, or an empty string for NULL and for other types. */
 export function textOf(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }

@@ -19,13 +19,13 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
 const TIMEOUT: Milliseconds = 1_000;
 
 /**
- * The part of the timeout that an urgent probe gets. These probes are urgent:
+ * An urgent probe gets only this fraction of the timeout. These probes are urgent:
  *
  * - A probe on the open connection. If this probe fails, the remaining time is needed for a new connection.
  * - A probe after the server has closed the open connection. Probably the server has also closed the connections of
  *   PgBouncer.
- * - A probe that follows a probe without an answer. If the primary is lost, the statements of clients hang until this
- *   probe has failed, too.
+ * - A probe that follows an unanswered probe. If the primary is lost, the statements of clients hang until this probe
+ *   has failed, too.
  */
 const URGENT_SHARE = 0.3;
 
@@ -70,7 +70,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
       return this.#findingOf(answer, address);
     } catch (error) {
       const finding = findingOf(error);
-      // After a probe without an answer, only the next probe is urgent. The probe after that gets the full time again,
+      // After an unanswered probe, only the next probe is urgent. The probe after that gets the full time again,
       // because the server may just be slow.
       if (finding.kind === 'silent' && !isUrgent) this.#isUrgent = true;
       return finding;

@@ -19,7 +19,7 @@ export async function archiveLeftWal(options: ServerOptions, signal: AbortSignal
   const { dataDirectory } = options;
   const folder = join(dataDirectory, 'pg_wal', 'archive_status');
   const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.ready')).sort();
-  // With `always`, a standby archives these files itself.
+  // With archive_mode = always, a standby archives these files itself.
   if (names.length === 0 || (await settingOf(options, 'archive_mode', signal)) !== 'on') return;
   const command = await settingOf(options, 'archive_command', signal);
   if (command === '') return;
@@ -46,7 +46,7 @@ export async function isInArchive(
   return status === 0;
 }
 
-/** PostgreSQL replaces the same placeholders in a command, and also runs the command in a shell. */
+/** Returns the arguments for `env` that run a command as PostgreSQL would: in a shell, with %p and %f replaced. */
 function inShell(
   { dataDirectory }: ServerOptions,
   command: string,

@@ -23,9 +23,9 @@ export interface DataEnd {
 }
 
 /**
- * How many bytes of WAL before the end of the data are compared. This small part is enough, because every WAL record
- * contains a checksum, and the position of the record before it. Records of two different histories are practically
- * never equal.
+ * pgcm compares only this many bytes, at the end of the replayed WAL. This small part is enough, because every WAL
+ * record contains a checksum, and the position of the record before it. Records of two different histories are
+ * practically never equal.
  */
 const COMPARED = 8192n;
 
@@ -94,7 +94,7 @@ export function checkSameCluster(
   );
 }
 
-/** Explains why the end of the local data is not in the history of the primary. Undefined: it is in this history. */
+/** Checks that the local timeline and position are in the primary's history. If they are not, returns the reason. */
 function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
   const at = `the data is on timeline ${timeline} at ${formatPosition(position)}`;
   if (timeline === wal.timeline) {
@@ -135,7 +135,7 @@ async function whyOtherPast(
 }
 
 /**
- * Compares the last WAL before the end of the local data with the same part of the primary's WAL. This also finds a
+ * Compares the last WAL that this member has replayed with the same part of the primary's WAL. This also finds a
  * difference if two timelines have the same number, and began at the same position. `compareWal` also finds out whether
  * the primary still has the WAL that this member needs next.
  */
@@ -198,7 +198,7 @@ async function readOwnWal(
 ): Promise<Buffer | undefined> {
   const folder = join(dataDirectory, 'pg_wal');
   const number = name.slice(8);
-  // Ignore the files of later timelines, because they can come from a primary that was never confirmed.
+  // Ignore the files of later timelines, because they can come from a promotion that was never confirmed in etcd.
   const found = (await readdir(folder))
     .filter((entry) => /^[0-9A-F]{24}$/.test(entry) && entry.endsWith(number))
     .filter((entry) => Number.parseInt(entry.slice(0, 8), 16) <= timeline)

@@ -57,7 +57,7 @@ export async function copy(
 
 /**
  * Checks that the old data belongs to the same cluster as `from`, and saves the configuration files in the old data.
- * Does nothing if there is no old data, or if the old data is useless.
+ * Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
  */
 async function checkOldData(
   options: ServerOptions,
@@ -73,9 +73,7 @@ async function checkOldData(
   await saveConfiguration(options);
 }
 
-/**
- * The arguments of pg_basebackup for tablespaces and for pg_wal, each with the folder into which the data is copied.
- */
+/** Maps each --tablespace-mapping or --waldir argument of pg_basebackup to its destination folder. */
 type Places = ReadonlyMap<string, string>;
 
 async function choosePlaces(

@@ -116,7 +116,7 @@ pgcm  ${quoteName(username)}  pgcm
 }
 
 /**
- * Creates what pgcm needs in a running primary that somebody else has created. Existing roles keep their passwords.
+ * Creates the roles and the function that pgcm needs, on an existing primary. Existing roles keep their passwords.
  * @throws PgcmError `unavailable`, `timed-out`, `aborted`
  */
 export async function prepareRunning(options: ServerOptions, signal: AbortSignal): Promise<void> {
@@ -145,7 +145,7 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
   });
 }
 
-/** docs/manual.md explains each right. All statements except for CREATE ROLE can be repeated. */
+/** docs/manual.md explains each privilege. All statements except for CREATE ROLE can be repeated. */
 function roles({ standbyUser, standbyPassword }: ServerOptions, version: number): readonly string[] {
   const groups = [
     'pg_monitor',

@@ -46,10 +46,7 @@ export async function syncFolder(path: string): Promise<void> {
   }
 }
 
-/**
- * Undefined if the file or the folder does not exist. Throws all other errors, because they do not show that the file
- * or the folder is missing.
- */
+/** Returns the result of `work`, or undefined if the file or folder does not exist. Throws all other errors. */
 export async function ifExists<T>(work: Promise<T>): Promise<T | undefined> {
   return work.catch((error: unknown) => {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;

@@ -40,9 +40,8 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
 
 /**
  * Removes history files that would mislead the recovery of this data. PostgreSQL follows the newest history, and
- * refuses to start if its own data is not in that history. The misleading files are placeholders for a promotion that
- * did not happen, and histories of a primary that was never confirmed. If PostgreSQL needs a removed file later, it
- * gets this file from its primary.
+ * refuses to start if its own data is not in that history. Such files come from promotions that did not happen, or that
+ * were never confirmed in etcd. If PostgreSQL needs a removed file later, it gets this file from its primary.
  * @returns the removed timelines
  */
 export async function removeUnfitHistories(
@@ -81,7 +80,7 @@ async function isContinuation(
   return false;
 }
 
-/** Empty for a placeholder, and for a file that was not written completely. */
+/** Reads a history file. Returns an empty list if the file is incomplete or only a placeholder. */
 async function historyIn(folder: string, timeline: number): ReturnType<typeof readHistory> {
   return readHistory(folder, timeline).catch((error: unknown) => {
     if (error instanceof PgcmError) return [];

@@ -19,7 +19,10 @@ export interface DataProcess {
   readonly started: string;
 }
 
-/** An environment variable of PostgreSQL, pg_rewind and similar programs. It names the data directory that they change. */
+/**
+ * pgcm sets this environment variable when it starts PostgreSQL, pg_rewind or a similar program. The value is the data
+ * directory that the program changes.
+ */
 export const USED_DATA = 'PGCM_USED_DATA';
 
 /** The programs that write to a data directory. */
@@ -38,15 +41,15 @@ export const KILL_LIMIT: Milliseconds = 10_000;
 export async function findPostmaster(dataDirectory: string): Promise<DataProcess | undefined> {
   const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
   const pid = Number(/^\d+/.exec(text)?.[0]);
-  // After a crash, the file remains, and the number may belong to another process.
+  // After a crash, the file remains, and its PID may belong to another process.
   if (!(pid > 0) || !usesAsFolder(pid, await realpath(dataDirectory))) return undefined;
   const found = look(pid);
   return found === undefined || found.isForked ? undefined : found;
 }
 
 /**
- * All processes that use this data directory: the postmaster, its children, which can outlive it, and programs that an
- * earlier pgcm has started.
+ * Finds all processes that use this data directory: the postmaster, its children (even if the postmaster has died), and
+ * programs that an earlier pgcm process started.
  */
 export async function findProcesses(dataDirectory: string): Promise<readonly DataProcess[]> {
   const folder = await realpath(dataDirectory).catch(() => dataDirectory);
@@ -96,7 +99,7 @@ export function findProcess(pid: number): DataProcess | undefined {
   return look(pid);
 }
 
-/** Whether this process still runs. A new process with the same number does not count. */
+/** Whether this process still runs. A new process with the same PID does not count. */
 export function isAlive({ pid, started }: DataProcess): boolean {
   return look(pid)?.started === started;
 }
@@ -129,7 +132,7 @@ function isMarked(pid: number, dataDirectory: string): boolean {
   return environment?.split('\0').includes(`${USED_DATA}=${dataDirectory}`) ?? false;
 }
 
-/** Processes can end at any moment, and the processes of other users cannot be read. */
+/** Returns undefined if `read` fails. This is normal: the process may have ended, or may belong to another user. */
 function attempt<T>(read: () => T): T | undefined {
   try {
     return read();

@@ -60,7 +60,8 @@ export interface RunOptions {
 /**
  * Runs a program that changes the data while PostgreSQL is stopped. Does not throw if the program fails: the result
  * contains the exit status. When this function ends, the program and its children have ended, also after an abort. If
- * pgcm is killed, the program continues. Then the next method of `Server` that changes the data first ends the program.
+ * pgcm is killed, the program continues. In that case, `Server` kills the leftover program before it changes the data
+ * again.
  * @throws PgcmError like `exec`
  */
 export async function runOnData(

@@ -13,17 +13,23 @@ import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js'
 
 /** A standby may have to replay much WAL first. */
 const LIMIT: Milliseconds = 60_000;
-/** No promotion is faster than this, so pgcm does not look earlier. Each look makes the promotion slower. */
+/**
+ * The delay before pgcm first checks whether the promotion is complete. No promotion is faster than this, and each
+ * check slows the promotion down.
+ */
 const FIRST_LOOK: Milliseconds = 20;
 const LOOK_AGAIN: Milliseconds = 4;
 
-/** How long queries on the standby may delay the promotion. Looking for these queries delays it, too. */
+/**
+ * How long queries on the standby may delay the promotion. pgcm does not search for such queries earlier, because the
+ * search itself takes time.
+ */
 const PATIENCE: Milliseconds = 50;
 
 /**
- * Ends the sessions whose queries delay recovery, and so the promotion. Otherwise recovery would wait for them, for up
- * to max_standby_streaming_delay. Sessions without a transaction cannot delay recovery. These sessions stay open, and
- * can write after the promotion.
+ * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
+ * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Sessions without a transaction cannot
+ * delay recovery. These sessions stay open, and can write after the promotion.
  */
 const END_BLOCKERS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -32,8 +38,8 @@ const END_BLOCKERS = `
     AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
 
 /**
- * Writes a WAL record to the disk, but does not wait for standbys. Until the promotion is confirmed, no standby can
- * fulfil synchronous_standby_names. So a wait for standbys would never end.
+ * Writes a WAL record to the disk, but does not wait for standbys. Until the promotion is confirmed in etcd, no standby
+ * can satisfy synchronous_standby_names. So a wait for standbys would never end.
  */
 const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
@@ -68,10 +74,10 @@ export async function promote(
   return withConnection(local, LIMIT, signal, work, spare);
 }
 
-/** The first checkpoint begins when the clients of the new primary have probably connected. */
+/** The delay before the first checkpoint, so that clients can connect to the new primary first. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
-/** How long the first checkpoint of the new primary waits for the removal of the barrier. */
+/** How long the first checkpoint of the new primary waits until commits are unblocked. See `finishPromotion`. */
 const BARRIER_LIMIT: Milliseconds = 10_000;
 const NEXT_LOOK: Milliseconds = 50;
 

@@ -29,7 +29,7 @@ export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<vo
  * Lets `fill` create new data beside the data directory, and then replaces the data directory. Old data that is still
  * usable stays until the new data is complete.
  *
- * If the data directory is a mount point, or pgcm may not write to the folder above, `fill` creates the new data in the
+ * If the data directory is a mount point, or pgcm cannot write to its parent folder, `fill` creates the new data in the
  * data directory itself. This is only allowed if the data directory is empty, or if its data is useless.
  * @throws PgcmError `refused` if an administrator has to change something first
  */
@@ -40,8 +40,8 @@ export async function replaceData(
   signal: AbortSignal,
 ): Promise<void> {
   await endOrphans(options, signal);
-  // Debian creates the folder of a version only together with a database. If pgcm may not create this folder,
-  // `fillInPlace` says what to do.
+  // On Debian, /var/lib/postgresql/VERSION exists only after a database was created. If pgcm cannot create this folder,
+  // `fillInPlace` throws an error with advice.
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
   const data = await resolved(options.dataDirectory);
   if (!(await canBuildBeside(data))) return fillInPlace(options, what, data, fill);
@@ -139,8 +139,8 @@ async function canBuildBeside(data: string): Promise<boolean> {
 }
 
 /**
- * The real path of the data directory. If the data directory is a symbolic link, the link stays, and the folder behind
- * the link is replaced.
+ * The real path of the data directory. If the data directory is a symbolic link, the link stays, and the target of the
+ * link is replaced.
  */
 async function resolved(dataDirectory: string): Promise<string> {
   const found = await realpath(dataDirectory).catch(() => undefined);

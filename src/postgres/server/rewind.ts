@@ -29,13 +29,13 @@ const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 const LIMIT: Milliseconds = 6 * 3_600_000;
 
 /**
- * Replaces the WAL that the primary `from` never had, and all data that this WAL has changed. PostgreSQL must be
- * stopped.
+ * Runs pg_rewind, which undoes all local changes that the primary `from` never received. PostgreSQL must be stopped.
  *
  * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If pg_rewind has begun to change
  * the data, only a copy can repair it.
- * @throws PgcmError `refused` if only a copy can repair the data. Then the data is marked as unfinished. Also `refused`
- *   if the data belongs to another cluster. Then there is no such mark. `unavailable`, `timed-out`, `aborted`
+ * @throws PgcmError `refused` if only a copy can repair the data. Then the data is marked as unfinished. The error is
+ *   also `refused` if the data belongs to another cluster, but such data is not marked. Other errors: `unavailable`,
+ *   `timed-out`, `aborted`
  */
 export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
@@ -126,7 +126,7 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
     const onError = (text: string): void => void (said += text);
     const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: LIMIT, onError });
     if (result.status === 0) return said;
-    // If the primary does not answer, this call fails. Another attempt may succeed then, so the error is not `refused`.
+    // If the primary does not answer, this call fails. Its error is not `refused`, so pgcm can retry the rewind later.
     if (!hasChanged()) await readPrimaryWal(options, from, signal);
     throw new PgcmError(
       'refused',
@@ -140,8 +140,8 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
 }
 
 /**
- * Checks whether the data fits the primary now. pg_rewind compares only timeline numbers, so it can miss a difference
- * between two timelines with the same number.
+ * Checks that the data no longer diverges from the primary. pg_rewind compares only timeline numbers, so it can miss a
+ * difference between two timelines with the same number.
  * @returns true if pg_rewind has changed the data. False: no change was necessary
  */
 async function checkResult(
@@ -171,8 +171,8 @@ async function checkResult(
 }
 
 /**
- * After pg_rewind, PostgreSQL has to replay the WAL since the last checkpoint that both members have. If the primary has
- * removed some of this WAL, PostgreSQL would wait for it forever. Newer files are not removed before older files, so it
+ * After pg_rewind, PostgreSQL has to replay the WAL since the last checkpoint that both members have. If the primary
+ * has removed some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files first, so it
  * is enough to look for the oldest file that this member lacks.
  */
 async function checkWal(

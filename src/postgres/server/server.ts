@@ -38,7 +38,7 @@ export class PostgresServer implements Server {
   /** Aborts `#finish`, which completes a promotion in the background. */
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
-  /** For the next promotion. */
+  /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
   readonly #spare: SpareConnection;
 
   constructor(options: ServerOptions, log: Log) {
@@ -50,7 +50,7 @@ export class PostgresServer implements Server {
   look(signal: AbortSignal): Promise<ServerState> {
     const what = `looking at ${this.#options.dataDirectory}`;
     return runWithDeadline(what, LOOK_LIMIT, signal, () => {
-      // An earlier look may have been aborted, and still write its files.
+      // Wait for the previous call of `#look()`. Even if it was aborted, it may still be writing state files.
       this.#looking = this.#looking.then(
         () => this.#look(),
         () => this.#look(),
@@ -148,7 +148,10 @@ export class PostgresServer implements Server {
     await removeLeftData(this.#options);
   }
 
-  /** Ends the programs that a killed pgcm has left. A pg_rewind or pg_basebackup could still change the data. */
+  /**
+   * Kills programs that are left over from an earlier pgcm process. A pg_rewind or pg_basebackup could still change the
+   * data.
+   */
   async #endOrphans(signal: AbortSignal): Promise<void> {
     const { dataDirectory } = this.#options;
     if ((await findPostmaster(dataDirectory)) === undefined) {

@@ -10,7 +10,7 @@ import type { ServerOptions } from './options.js';
 
 export type Settings = Readonly<Record<string, string>>;
 
-/** The settings with which this member follows another member. If `from` is undefined, this member follows nobody. */
+/** The settings that make this standby stream from the member `from`. If `from` is undefined, streaming is off. */
 export function followSettings(options: ServerOptions, from: Upstream | undefined): Settings {
   return {
     primary_conninfo: from === undefined ? '' : conninfoTo(options, from),
@@ -33,7 +33,7 @@ const SAFE: Settings = {
 
 /**
  * Prepares the data so that PostgreSQL starts as a standby. If this standby is promoted, it acknowledges no commit
- * until the barrier is removed from synchronous_standby_names. PostgreSQL must be stopped. The user's other settings in
+ * until pgcm changes synchronous_standby_names. PostgreSQL must be stopped. The user's other settings in
  * postgresql.auto.conf stay.
  * @param data the data directory, or a copy that will replace it
  */

@@ -74,9 +74,9 @@ async function advance(
   slotOfPrimary: string,
   positions: Readonly<Record<string, string>>,
 ): Promise<void> {
-  // The primary has no slot for itself, so there is no position to copy for this slot. After a failover, the old
-  // primary may need a rewind, which begins at a checkpoint that both members have. So the slot keeps the WAL since the
-  // last checkpoint.
+  // This standby also has a slot for the primary. Its position cannot be copied, because the primary has no slot for
+  // itself. After a failover, the old primary may need a rewind, which begins at a checkpoint that both members have.
+  // So this slot keeps the WAL since the last checkpoint.
   await connection.query(
     `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,

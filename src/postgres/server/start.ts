@@ -21,8 +21,8 @@ import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from './state-files.js';
 
 /**
- * How long `start` waits for PostgreSQL. Recovery can take longer. So the caller has to look later whether recovery has
- * ended.
+ * How long `start` waits for PostgreSQL. Recovery can take longer. So the caller has to check later whether recovery
+ * has ended.
  */
 const STARTUP_LIMIT: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 5;
@@ -38,7 +38,7 @@ export async function start(
   signal: AbortSignal,
 ): Promise<void> {
   const { dataDirectory } = options;
-  // Children of an earlier postmaster could still acknowledge commits. A pg_rewind that a killed pgcm has left could
+  // Children of an earlier postmaster could still acknowledge commits. A pg_rewind from an earlier pgcm process could
   // still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
@@ -112,7 +112,7 @@ async function launch(options: ServerOptions): Promise<number> {
       cwd: '/',
       env: {
         ...env,
-        // Until PostgreSQL has entered its data directory, only this variable shows `stop` which directory it will use.
+        // With this variable, `stop()` can find the process even before PostgreSQL has changed to its data directory.
         [USED_DATA]: options.dataDirectory,
         // When PostgreSQL stops, it tells systemd through this socket that the service is stopping. systemd would then
         // kill pgcm after 90 s.

@@ -27,12 +27,12 @@ export async function markFinished({ stateDirectory }: Place): Promise<void> {
   await removeDurably(join(stateDirectory, 'unfinished'));
 }
 
-/** The operation that was interrupted and has left useless data. Undefined if there was no interruption. */
+/** Returns the operation that has left the data unusable, or undefined if there is none. */
 export async function unfinishedWork(options: Place): Promise<UnfinishedWork | undefined> {
   return (await read(options, 'unfinished')) as UnfinishedWork | undefined;
 }
 
-/** Remembers that `create` has created this data, and that PostgreSQL has never run on it. */
+/** Remembers that this data comes from `create()`, and that PostgreSQL has never run on it. */
 export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'new', systemIdentifier);
 }
@@ -77,8 +77,8 @@ export async function lostData({
 }
 
 /**
- * After a reboot, another process can have the same number and the same start time, because this time is counted from
- * the boot. So the identity also contains the ID of the boot.
+ * After a reboot, another process can have the same PID and the same start time, because this time is counted from the
+ * boot. So the identity also contains the ID of the boot.
  */
 async function identityOf({ pid, started }: DataProcess): Promise<string> {
   const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8');

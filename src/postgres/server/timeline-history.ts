@@ -36,8 +36,8 @@ const FUNCTION = 'pgcm.timeline_history()';
 
 /**
  * Reads the timeline history of a running primary over TCP. pgcm calls a function that a superuser has created (see
- * FUNCTION). So the role of pgcm needs no right to read any other file. Without this function, pgcm calls pg_read_file,
- * which only some roles may use.
+ * FUNCTION). So the role of pgcm needs no right to read any other file. If that SQL function is not available, pgcm
+ * calls pg_read_file, which only some roles may use.
  *
  * @throws PgcmError `refused` if the role of pgcm may not read the history, or if this server is not a primary.
  *   `unavailable` if the server does not answer.

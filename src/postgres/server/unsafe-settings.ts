@@ -2,8 +2,8 @@ import { withConnection } from '../client/connection.js';
 import type { ServerOptions } from './options.js';
 
 /**
- * In older minor releases, a commit just after a start may not wait for a standby. The fix came with these minor
- * releases.
+ * PostgreSQL had a bug: just after a start, a commit did not always wait for a standby. This table maps each major
+ * version to the first minor release with the fix.
  */
 const FIXED_IN: Readonly<Record<number, number>> = { 14: 18, 15: 13, 16: 9, 17: 5 };
 

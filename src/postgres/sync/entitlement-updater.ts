@@ -33,7 +33,7 @@ export interface EntitlementUpdaterOptions {
   readonly addressOf: (member: string) => Address | undefined;
   readonly standbys: Standbys;
   readonly wanted: number;
-  /** Whether commits wait while no standby may be promoted. */
+  /** If true, commits block while no standby is eligible for promotion. */
   readonly strict: boolean;
   readonly log: ReplicationLog;
   /** Called after pgcm has written the record of who may be promoted. */
@@ -53,11 +53,11 @@ export interface ReadRecord {
 const RELEASE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Updates the record of who may be promoted (the entitled members), and updates synchronous_standby_names. The order of
- * the changes guarantees that no entitled member ever lacks an acknowledged commit. If a step fails, the next change
- * begins by writing the record again. The barrier is a value of synchronous_standby_names that makes all commits wait
- * (see synchronous-names.ts). A test row is a small transaction that shows whether commits really wait. It changes no
- * table.
+ * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
+ * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
+ * acknowledged commit. If a step fails, the next change begins by writing the record again. The barrier is a value of
+ * synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A test row is a small transaction
+ * that shows whether commits really wait. It changes no table.
  *
  * Needs a session that has the lock for synchronous_standby_names.
  */
@@ -100,8 +100,8 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // Commits may be waiting now. `turn` is called again immediately, and lets these commits continue. pgcm tries to
-      // add the new standbys again only after a delay.
+      // Commits may be waiting now. `turn()` is called again immediately, and lets these commits continue. pgcm tries
+      // to add the new standbys again only after a delay.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
       log.problem(error);
@@ -138,9 +138,9 @@ export class EntitlementUpdater {
   /** @throws PgcmError `conflict` if this node must not change the record */
   async #read(signal: AbortSignal): Promise<ReadRecord> {
     const { seen, store, self } = this.#options;
-    // First read which record the resource agent has seen, and then the record in etcd. In the opposite order, the
-    // agent could see a newer record between the two reads. Then pgcm would wrongly conclude that etcd was restored
-    // from a backup.
+    // First read which version of the record this node has already seen. Only then read the record in etcd. In the
+    // opposite order, this node could see a newer record between the two reads. Then pgcm would wrongly conclude that
+    // etcd was restored from a backup.
     const highest = await seen(signal);
     const reading = await store.read(signal);
     const { identity } = this.#session;
@@ -185,9 +185,9 @@ export class EntitlementUpdater {
     const wanted = namesFor(standbys, this.#options.strict);
     if (names === wanted) return;
     if (standbys.size > 0) {
-      // Set the barrier first, and then the new list of names. Each walsender uses the place of its standby in the
-      // list. Until a walsender reads the new list, it uses the old place, which may belong to another standby in the
-      // new list. Without the barrier, PostgreSQL could count the replies of the wrong standby.
+      // Set the barrier first, and then the new list of names. Each walsender remembers the position of its standby in
+      // the list (sync_priority). Until the walsender reloads, it uses the old position, which may now belong to
+      // another standby. Without the barrier, PostgreSQL could count the replies of the wrong standby.
       const barrier = barrierAround(standbys);
       if (names !== barrier) await this.#session.setNames(barrier, signal);
       if (walsenders.length > 0) await settle(this.#session, standbys, signal);

@@ -22,7 +22,7 @@ import { readReplicationLook } from './replication-look.js';
 
 /**
  * The number of an advisory lock in the database postgres. Only the session that has this lock may change
- * synchronous_standby_names. The resource agent uses this lock, too.
+ * synchronous_standby_names. pgcm's resource agent for Pacemaker uses this lock, too.
  */
 export const NAMES_LOCK = 1_885_823_853;
 
@@ -41,8 +41,8 @@ const IDENTITY = `
          END::float8 AS timeline`;
 
 /**
- * For a lock with a bigint as its number, pg_locks has the upper half of the number in classid, the lower half in
- * objid, and 1 in objsubid.
+ * Terminates the session that holds the lock. pg_locks shows a bigint key in two halves (classid and objid), with
+ * objsubid = 1.
  */
 const END_HOLDER = `
   SELECT pg_terminate_backend(pid) AS ended FROM pg_locks

@@ -19,16 +19,15 @@ const WAITING: Milliseconds = 1_500;
 const LOOK_AGAIN: Milliseconds = 2;
 
 /**
- * Whether every synchronous walsender follows the barrier, and belongs to one of these standbys. The barrier is a value
- * of synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A walsender follows the barrier
- * when it has read this value.
+ * Whether every synchronous walsender has loaded the barrier, and belongs to one of these standbys. The barrier is a
+ * value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts).
  */
 export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet<string>): boolean {
   return walsenders.every(({ place, name }) => place === 0 || (followsBarrier(place) && standbys.has(name)));
 }
 
 /**
- * Waits until every synchronous walsender follows the barrier. Call this after the barrier was written into
+ * Waits until every synchronous walsender has loaded the barrier. Call this after the barrier was written into
  * synchronous_standby_names.
  */
 export async function untilBarrierInUse(session: ReplicationSession, signal: AbortSignal): Promise<void> {
@@ -37,12 +36,12 @@ export async function untilBarrierInUse(session: ReplicationSession, signal: Abo
   );
 }
 
-/** Whether every synchronous walsender follows the barrier, so that no walsender can release commits. */
+/** Whether every synchronous walsender has loaded the barrier, so that no walsender can release commits. */
 export function isBarrierInUse({ walsenders }: ReplicationLook): boolean {
   return walsenders.every(({ place }) => place === 0 || followsBarrier(place));
 }
 
-/** Waits until every synchronous walsender follows the barrier that contains these standbys. */
+/** Waits until every synchronous walsender has loaded the barrier that contains these standbys. */
 export async function settle(
   session: ReplicationSession,
   standbys: ReadonlySet<string>,
@@ -54,9 +53,9 @@ export async function settle(
 }
 
 /**
- * Releases the commits that wait, after a list of names has replaced the barrier. A walsender releases commits only
- * when its standby replies. A standby that has all WAL replies only every wal_receiver_status_interval. So when all
- * walsenders use the list, this function writes a WAL record that the standbys have to acknowledge.
+ * Releases the waiting commits. Call this after a list of names has replaced the barrier. A walsender releases commits
+ * only when its standby replies. A standby that has all WAL replies only every wal_receiver_status_interval. So when
+ * all walsenders use the list, this function writes a WAL record that the standbys have to acknowledge.
  */
 export async function goOn(
   session: ReplicationSession,
@@ -76,7 +75,7 @@ export async function goOn(
  *
  * The function commits a test row. This commit has to wait. When the standbys have flushed this row, the function
  * commits a second row. When the standbys have flushed the second row as well, both commits must still be waiting. This
- * proves that no walsender is left that could release a commit.
+ * proves that no walsender can still release a commit.
  *
  * @param isMember whether a walsender really belongs to the member whose name it uses
  * @throws PgcmError `timed-out`, `aborted`, `conflict`, and the errors of the session

@@ -16,7 +16,7 @@ export class ReplicationLog {
     this.#log = log;
   }
 
-  /** The total time that commits have waited while standbys were added to the members that may be promoted. */
+  /** The total time for which commits were blocked while pgcm made standbys eligible for promotion. */
   get held(): Milliseconds {
     return this.#held;
   }

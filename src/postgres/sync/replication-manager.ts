@@ -20,8 +20,8 @@ import { Standbys } from './standbys.js';
 export interface ReplicationManagerOptions {
   readonly store: EntitlementStore;
   /**
-   * The newest record that the resource agent of this node has seen. The record says who may be promoted. Undefined:
-   * the agent has seen no record.
+   * A record in etcd says who may be promoted. This function returns the newest version of that record that this node
+   * has seen, or undefined if it has seen none.
    */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
@@ -36,7 +36,7 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly log: Log;
   readonly onTurn?: () => void;
-  /** Called each time the record begins to confirm this node as the primary of a timeline. */
+  /** Called when the record in etcd changes and now confirms this node as the primary. */
   readonly onConfirmed?: () => void;
 }
 
@@ -52,9 +52,9 @@ const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 type Own = EntitlementReading & { readonly kind: 'record' };
 
 /**
- * The replication manager runs on every node, but changes something only on the primary that the record in etcd names.
- * This record says who may be promoted. When a standby connects or disconnects, the replication manager updates this
- * record and synchronous_standby_names. If there is no record, the replication manager does nothing.
+ * A record in etcd names the primary, and the members that may be promoted. The replication manager runs on every node,
+ * but acts only on that primary. When a standby connects or disconnects, the replication manager updates this record
+ * and synchronous_standby_names. If there is no record, the replication manager does nothing.
  */
 export class ReplicationManager implements Service {
   readonly name = 'replication-manager';
@@ -66,7 +66,7 @@ export class ReplicationManager implements Service {
   /** The timeline for which the record confirms this node as the primary. Undefined: there is no such timeline. */
   #confirmedTimeline: number | undefined;
   #manages = false;
-  /** The newest claim, and when this manager first saw it. */
+  /** The latest promotion that a member has announced in the record, and when this manager first saw it. */
   #claimed: { readonly timeline: number; readonly since: Milliseconds } | undefined;
 
   constructor(options: ReplicationManagerOptions) {
@@ -74,7 +74,7 @@ export class ReplicationManager implements Service {
     this.#log = new ReplicationLog(options.log);
   }
 
-  /** The record. Undefined: the record was not read yet. */
+  /** The record in etcd that says who may be promoted. Undefined: the record was not read yet. */
   get known(): EntitlementReading | undefined {
     return this.#known.value;
   }
@@ -85,8 +85,8 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether the record names this node as the primary of the timeline that its PostgreSQL writes, and names no member
-   * that is being promoted.
+   * Whether the record in etcd names this node as the primary, with the current timeline of its PostgreSQL. False while
+   * any member is being promoted.
    * @param system the system identifier of this node's PostgreSQL. Undefined: not known
    */
   confirms(system: string | undefined): boolean {
@@ -110,7 +110,7 @@ export class ReplicationManager implements Service {
     return this.#manages;
   }
 
-  /** The total time that commits have waited while standbys were added to the members that may be promoted. */
+  /** The total time for which commits were blocked while pgcm made standbys eligible for promotion. */
   get held(): Milliseconds {
     return this.#log.held;
   }
@@ -169,7 +169,7 @@ export class ReplicationManager implements Service {
     return value?.kind === 'record' && value.record.primary === this.#self ? value : undefined;
   }
 
-  /** The record, if it names this member as the primary, and names no member that is being promoted. */
+  /** Like `#own()`, but returns undefined while any member is being promoted. */
   #confirmed(): Own | undefined {
     const own = this.#own();
     return own?.record.claim === undefined ? own : undefined;
@@ -217,7 +217,7 @@ export class ReplicationManager implements Service {
     }
   }
 
-  /** Another member is becoming the primary. Its promotion would fail if this manager wrote the record now. */
+  /** Whether another member is being promoted. Its promotion would fail if this manager wrote the record now. */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
       this.#claimed = claim && { timeline: claim.timeline, since: monotonic() };

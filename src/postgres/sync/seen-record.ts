@@ -8,9 +8,9 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { makeFolder, replaceDurably } from '../server/files.js';
 
 /**
- * The record in etcd says who may be promoted. The resource agent remembers the newest record that it has seen. It
- * describes this record in the file `highest`, in one line: SYSTEM TIMELINE COUNTER. `seenRecord` returns a function
- * that reads this file. The function returns undefined if the file is missing or empty.
+ * The record in etcd says who may be promoted. Each node remembers the newest version of this record that it has seen,
+ * in the file `highest`. The file has one line: SYSTEM TIMELINE COUNTER. `seenRecord` returns a function that reads
+ * this file. The function returns undefined if the file is missing or empty.
  * @throws PgcmError `unavailable`, `invalid-answer`
  */
 export function seenRecord(

@@ -9,8 +9,8 @@ import { backoffDelay } from '../../util/retry.js';
 const CATCHES_UP_WITHIN: Milliseconds = 1_000;
 
 /**
- * In bytes. A standby with more lag than this is not yet added to the members that may be promoted. While pgcm adds a
- * standby, commits wait until this standby has every acknowledged commit.
+ * In bytes. A standby with more lag than this cannot be added to the list of promotion candidates yet. While pgcm adds
+ * a standby, commits wait until this standby has every acknowledged commit.
  */
 const MOST_LAG = 16n * 1_024n ** 2n;
 
@@ -32,7 +32,7 @@ export class Standbys {
   readonly #failures = new Map<string, Failures>();
   readonly #refused = new LogOnce();
 
-  /** @param onRefused called once for each reason why a standby that streams cannot be added */
+  /** @param onRefused called if a streaming standby cannot be added, once for each reason */
   constructor(
     self: string,
     addressOf: (member: string) => Address | undefined,

@@ -39,8 +39,9 @@ const BACKOFF: Backoff = { min: 1_000, max: 60_000 };
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
- * An output waits for at most this time until PgBouncer has the new route. In a switchover, clients wait for PgBouncer,
- * and the commands of an output would slow PgBouncer down.
+ * PgBouncer gets a new primary address first. The config files of other programs (outputs) wait for PgBouncer, but no
+ * longer than this. In a switchover, clients wait for PgBouncer, and the commands of an output would slow PgBouncer
+ * down.
  */
 const PGBOUNCER_HEAD_START: Milliseconds = 300;
 

@@ -22,9 +22,7 @@ export class TemplatedOutput implements Output {
   readonly #marker: string;
   #template: TemplateFile | undefined;
   #owner: Attributes | undefined;
-  /**
-   * What the file contains since the last attempt that succeeded. Undefined: pgcm does not know what the file contains.
-   */
+  /** The content of the file after the last successful update. Undefined: pgcm does not know what the file contains. */
   #applied: string | undefined;
 
   constructor(options: OutputSettings) {

@@ -33,7 +33,7 @@ export interface CleanupOptions {
   readonly moveTimeout: Milliseconds;
   /** How long a node or etcd may take to answer. */
   readonly inspectTimeout: Milliseconds;
-  /** The id of a proxy that does not come back. Empty: none. */
+  /** The id of a proxy that is permanently gone. Empty: none. */
   readonly forgetProxy: string;
 }
 
@@ -52,8 +52,8 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Describes this clean-up in the failover lock. Normally, the id in the lock is that of a dead run. The id in `self`
-   * is used only if no dead run is known.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, the clean-up takes the lock with the id of
+   * a `pgcm failover` that has died (a dead run). The id in `self` is used only if no dead run is known.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -69,8 +69,8 @@ const LOOK_INTERVAL: Milliseconds = 200;
 const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
- * A run of pgsql-cluster-manager has a lease of 60 s. pgcm observes this lease for 30 s to find out whether the run is
- * alive. So this limit is longer than 30 s.
+ * The time limit for finding out whether the holder of the lock is alive. The older tool pgsql-cluster-manager holds
+ * the lock with a lease of 60 s, which pgcm has to observe for 30 s.
  */
 const LONGEST_LOOK: Milliseconds = 45_000;
 
@@ -128,8 +128,8 @@ function runsIn(facts: Facts): readonly string[] {
 }
 
 /**
- * Removes the failover lock if its holder is dead. Another dead run may have waited for the lock, and gets it then. So
- * this is repeated until nobody holds the lock.
+ * Removes the failover lock if its holder is dead. The lock may then pass to another dead run that was queued for it.
+ * So this is repeated until nobody holds the lock.
  * @returns the ids of the dead runs that have stored an id
  * @throws PgcmError `refused` if a run is alive
  */

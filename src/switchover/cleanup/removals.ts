@@ -113,7 +113,7 @@ async function waitUntilRunning(
 
 /**
  * A dead run may have asked the cluster manager to move the primary. This function removes that request from the
- * cluster manager. The mandate contains the id of the run. Any node that answers can remove the request.
+ * cluster manager. `mandate` contains the id of the run. Any node that answers can remove the request.
  * @returns false if the primary may still be moved. Then clients must stay paused. If no node answers and no request is
  * known, the result is true. So an administrator can end an endless pause even while every supervise is down.
  */
@@ -152,7 +152,7 @@ export async function removeMove(
 }
 
 /**
- * Removes the record of a proxy that does not come back. After that, checks no longer report that this proxy is
+ * Removes the etcd entry of a proxy that is permanently gone. After that, checks no longer report that this proxy is
  * missing.
  */
 export async function forgetProxy(

@@ -12,7 +12,7 @@ import type { Step } from '../pipeline.js';
 /**
  * When the old primary stops, it writes all dirty pages while clients wait. A checkpoint before the pause leaves few
  * dirty pages. New pages become dirty during the first checkpoint, which may take long. So pgcm makes a second
- * checkpoint. If a checkpoint fails, the failover continues, because clients only wait longer.
+ * checkpoint. If a checkpoint fails, the failover continues, because the only harm is a longer pause.
  */
 export const checkpoint: Step<SwitchoverContext> = {
   name: 'checkpoint',
@@ -41,7 +41,7 @@ export const checkpoint: Step<SwitchoverContext> = {
   },
 };
 
-/** Whether pgcm has no role in the primary's PostgreSQL. A finding of the check explains the consequences. */
+/** True if pgcm has no database role on the primary. The step `check` reports the consequences. */
 function hasNoRole({ facts }: SwitchoverContext): boolean {
   const primary = facts && primaryNode(facts);
   return (primary && valueOf(primary.inspection))?.postgres?.withoutRole !== undefined;

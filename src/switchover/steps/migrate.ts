@@ -25,8 +25,8 @@ export const migrate: Step<SwitchoverContext> = {
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
-    // If this process was frozen, the lock may have expired, although the timer that reports this has not run yet.
-    // Reading `lost` also checks the clock.
+    // If this process was frozen, the lock may have expired unnoticed. The getter `lost` checks the clock, so it
+    // detects this case.
     const lost = context.held?.lost;
     if (lost?.aborted === true) throw abortError(lost, 'migrate');
     await move(context);
@@ -82,9 +82,10 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 }
 
 /**
- * For clusters in which supervise does not run on the hosts of the members. There, each supervise handles requests for
- * all members. If a supervise does not answer, pgcm asks the next supervise, or the same supervise after its restart.
- * Repeating the request is safe, because the cluster manager knows whether it already has the request.
+ * Requests the move in a cluster in which `pgcm supervise` does not run on the database hosts. There, each supervise
+ * handles requests for all members. If a supervise does not answer, pgcm asks the next supervise, or the same supervise
+ * after its restart. Repeating the request is safe, because the cluster manager knows whether it already has the
+ * request.
  *
  * A supervise that did not answer may have sent the request to the cluster manager. Then another supervise may see no
  * primary, because the move has begun. In that case, pgcm waits until the target is the primary.

@@ -208,7 +208,7 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   const { pausing, options } = context;
   if (pausing === undefined) throw new PgcmError('internal', 'the move comes after the pause');
   const left = timeLeft(pausing.since, options.pauseExpiry);
-  // Without a proxy, nothing publishes whether the clients of a node wait. So pgcm pauses them again.
+  // A node without a proxy does not report whether its clients are still paused. So pgcm pauses them again.
   if (pausing.byRpc.length > 0) {
     await runWithDeadline('pausing again', options.pauseTimeout + GRACE, signal, (on) =>
       all(pausing.byRpc.map((api) => pauseNode(context, api, left, manyListeners(on)))),

@@ -46,7 +46,10 @@ export const release: Undo<SwitchoverContext> = {
   },
 };
 
-/** The route that PgBouncer must use before clients continue. Undefined: the route that PgBouncer uses now. */
+/**
+ * Returns the route (the address of the primary) that PgBouncer must use before clients continue. Undefined: PgBouncer
+ * keeps its current route.
+ */
 async function routeForClients(
   context: SwitchoverContext,
   { from }: Pausing,

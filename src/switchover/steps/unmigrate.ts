@@ -11,8 +11,8 @@ import type { Undo } from '../pipeline.js';
 const RETRY_INTERVAL: Milliseconds = 200;
 
 /**
- * After the move, the request to move the primary may still be in the cluster manager. This undo removes the request.
- * Requests of administrators stay.
+ * After the move, the request to move the primary may still be in the cluster manager. This step removes that request.
+ * It does not remove requests that an administrator has made.
  */
 export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Member } from '../../src/domain/cluster.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
@@ -144,20 +145,27 @@ describe('a switchover with problems', () => {
     assert.ok(!order(cluster).includes('pause'));
   });
 
-  it('repeats its requests while a supervise restarts', async () => {
+  for (const request of ['checkpoint', 'pause pg02', 'resume pg02', 'rejoin']) {
+    it(`repeats the request '${request}' while a supervise restarts`, async () => {
+      const cluster = new FakeCluster();
+      let attempts = 0;
+      cluster.faults.set(request, () => {
+        attempts += 1;
+        return attempts < 4
+          ? Promise.reject(new PgcmError('unavailable', 'connection refused'))
+          : Promise.resolve();
+      });
+      assert.equal((await run(cluster)).status, 0);
+      assert.ok(attempts >= 4, `the request was sent only ${attempts} times`);
+    });
+  }
+
+  it('lets the clients continue if one pause fails while another pause is still in progress', async () => {
     const cluster = new FakeCluster();
-    let times = 0;
-    const down = (): Promise<void> => {
-      times += 1;
-      return times < 4
-        ? Promise.reject(new PgcmError('unavailable', 'connection refused'))
-        : Promise.resolve();
-    };
-    for (const deed of ['checkpoint', 'pause pg02', 'resume pg02', 'rejoin']) {
-      times = 0;
-      cluster.faults.set(deed, down);
-    }
-    assert.equal((await run(cluster)).status, 0);
+    cluster.faults.set('pause pg01', fail('refused', 'PgBouncer has refused'));
+    cluster.faults.set('pause pg02', () => delay(20));
+    assert.equal((await run(cluster)).status, 4);
+    assert.deepEqual(leftovers(cluster), nothing);
   });
 
   it('prints the commands for the old primary if the old primary cannot rejoin by itself', async () => {

@@ -161,14 +161,14 @@ async function pauseAll(context: SwitchoverContext, pausing: Pausing, signal: Ab
       context.log.info(events.clientsPause, fields);
     }),
   ];
-  const failed = Promise.all(works).catch((error: unknown) => {
+  try {
+    await Promise.all(works);
+  } catch (error) {
     stop.abort(error);
+    // Wait until no pause is in progress. Otherwise a PgBouncer could pause after the release.
+    await Promise.allSettled(works);
     throw error;
-  });
-  // Even after a failure, pgcm waits until no pause is in progress. Otherwise a PgBouncer could pause after the
-  // release.
-  await Promise.allSettled(works);
-  await failed;
+  }
 }
 
 async function pauseProxies(context: SwitchoverContext, signal: AbortSignal): Promise<void> {

@@ -149,6 +149,7 @@ describe('promoting the local PostgreSQL', () => {
     for (const [paused, expected] of [
       ['', ''],
       ["cp ''/archive/%f'' %p", "cp '/archive/%f' %p"],
+      ["cp /archive/%f ''%p''", "cp /archive/%f '%p'"],
     ]) {
       await one.server.stop('immediate', never);
       appendFileSync(settings, `restore_command = '${PAUSED_COMMAND}${paused}'\n`);

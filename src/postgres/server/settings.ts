@@ -71,8 +71,8 @@ export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 
 /** Puts the user's restore_command back, if pgcm was killed during a promotion. */
 function resumeCommand(line: string): string {
-  const resumed = line.replace(`'${PAUSED_COMMAND}`, "'");
-  return resumed !== line && resumed.endsWith("''") ? '' : resumed;
+  const wasEmpty = line.endsWith(`'${PAUSED_COMMAND}'`);
+  return wasEmpty ? '' : line.replace(`'${PAUSED_COMMAND}`, "'");
 }
 
 /** Changes settings of a running PostgreSQL, which uses the new values a moment later. */

@@ -75,7 +75,9 @@ export class StreamCheck {
     const now = monotonic();
     this.#silentSince ??= now;
     if (now - this.#silentSince < STREAMS_SOON) return 'fits';
-    const known = this.#comparison?.timeline === record.timeline ? this.#comparison : undefined;
+    // Ignore a comparison from before the last start of PostgreSQL, because the data may have been repaired since.
+    const last = this.#comparison;
+    const known = last?.timeline === record.timeline && last.at >= this.#silentSince ? last : undefined;
     if (known === undefined || now - known.at > COMPARE_EVERY) {
       this.#compare(upstream, record.timeline, signal);
     }

@@ -1,0 +1,28 @@
+import { it } from 'node:test';
+import { StreamCheck } from '../../src/cluster/native/stream-check.js';
+import { parseAddress } from '../../src/domain/address.js';
+import type { Comparison } from '../../src/domain/server.js';
+import { eventually, stays } from '../support/eventually.js';
+
+it('a repaired standby is not repaired again just because it needs some time until it streams', async () => {
+  const upstream = { name: 'pg01', address: parseAddress('10.0.0.1'), port: 5432 };
+  const record = {
+    ...{ system: '1', timeline: 2, highest: 2, counter: 1, primary: 'pg01', claim: undefined },
+    entitled: new Map([['pg01', 0n]]),
+  };
+  const standby = { state: 'standby', timeline: 1, streams: false, position: 0n, isKnown: true } as const;
+  let comparison: Comparison = { kind: 'differs', why: 'it has diverged' };
+  const check = new StreamCheck({
+    shared: { upstream: () => upstream },
+    server: { compare: () => Promise.resolve(comparison) },
+    onCompared: () => undefined,
+  });
+  check.follows = upstream;
+  const look = (): string => check.look(standby, record, 'works', new AbortController().signal);
+  await eventually(() => look() === 'differs');
+
+  // PostgreSQL is stopped for the repair.
+  check.forget();
+  comparison = { kind: 'fits' };
+  await stays(() => look() === 'fits', 1_500);
+});

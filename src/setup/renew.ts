@@ -5,6 +5,7 @@ import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { localBouncer } from './bouncer.js';
 import { isDue, publicKeyOf } from './certificates.js';
+import { clusterSecrets } from './cluster-secrets.js';
 import { withEndpoints } from './configuration.js';
 import { reading } from './etcd.js';
 import type { Host } from './host.js';
@@ -12,6 +13,7 @@ import { ownKey, readAuthority, signOwnCertificate } from './identity.js';
 import { ask } from './join-client.js';
 import { renewAnswer } from './join-protocol.js';
 import { places } from './places.js';
+import { sql } from './postgres.js';
 import { everybody, type System } from './system.js';
 
 export interface Renewal {
@@ -38,7 +40,8 @@ export async function renew(given: Renewal): Promise<void> {
   say('this host has a new certificate, which is valid for a year');
   // Only PostgreSQL and PgBouncer need a reload. All other programs notice the new files by themselves.
   if (authority !== undefined) {
-    await system.run('psql', ['-XAtqc', 'SELECT pg_reload_conf()', 'postgres'], { as: 'postgres' });
+    const { place } = clusterSecrets.parse(JSON.parse((await system.read(places.secrets)) ?? '{}'));
+    await sql(system, place.port, 'SELECT pg_reload_conf()');
   }
   await (await localBouncer(system)).reload(signal);
 }

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, rename } from 'node:fs/promises';
 import { PgBouncer } from '../pgbouncer/console.js';
 import { packageFile } from '../util/package-root.js';
 import { newPassword } from './cluster-secrets.js';
@@ -49,9 +49,7 @@ export async function startBouncer(
   if (await isReady()) return system.enable('pgcm-proxy');
 
   // The configuration of Debian's package contains no password, so pgcm cannot control this PgBouncer yet.
-  const debians = await system.read(INI);
-  if (debians !== undefined) await system.write(`${INI}.before-pgcm`, debians, file);
-  await system.run('rm', ['-f', INI]);
+  if ((await system.read(INI)) !== undefined) await rename(INI, `${INI}.before-pgcm`);
   await system.write(USERS, `"pgbouncer" "${password}"\n`, file);
   await system.enable('pgcm-proxy');
   const look = 'Look at its log: journalctl --unit pgcm-proxy';

@@ -1,4 +1,4 @@
-import { chmod, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { constants, lstat, mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
@@ -56,10 +56,7 @@ export class System {
 
   /** Undefined if the file does not exist. */
   async read(path: string): Promise<string | undefined> {
-    return readFile(path, 'utf8').catch((error: unknown) => {
-      if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
-      throw error;
-    });
+    return readFile(path, 'utf8').catch(ignoreMissing);
   }
 
   /** Writes a file, unless it exists. An administrator may have changed it since an earlier run. */
@@ -67,22 +64,40 @@ export class System {
     if ((await this.read(path)) === undefined) await this.write(path, content, access);
   }
 
-  /** Replaces a file atomically. Its folder is created if it is missing. @returns whether the content has changed */
-  async write(path: string, content: string, { owner, mode }: Access): Promise<boolean> {
-    const hasChanged = (await this.read(path)) !== content;
-    const target = hasChanged ? `${path}.pgcm-new` : path;
-    if (hasChanged) {
-      await mkdir(dirname(path), { recursive: true });
-      await writeFile(target, content, { mode: 0o600 });
+  /**
+   * Replaces a file atomically. Its folder is created if it is missing. The folder may belong to another user, who could
+   * put links there. So this method never changes the target of a link.
+   * @returns whether the content has changed
+   */
+  async write(path: string, content: string, access: Access): Promise<boolean> {
+    if ((await this.read(path)) === content) {
+      if (!(await isLink(path))) await this.#setAccess(path, access);
+      return false;
     }
-    await this.run('chown', [owner, target]);
-    await chmod(target, mode);
-    if (hasChanged) await rename(target, path);
-    return hasChanged;
+    const temporary = `${path}.pgcm-new`;
+    await mkdir(dirname(path), { recursive: true });
+    await rm(temporary, { force: true });
+    await writeFile(temporary, content, { mode: 0o600, flag: 'wx' });
+    await this.#setAccess(temporary, access);
+    await rename(temporary, path);
+    return true;
   }
 
-  /** Creates a folder, or changes its owner and mode. */
+  async #setAccess(path: string, { owner, mode }: Access): Promise<void> {
+    await this.run('chown', ['--no-dereference', owner, path]);
+    const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
+    await file.chmod(mode).finally(() => file.close());
+  }
+
+  /** Creates a folder, or changes its owner and mode. @throws PgcmError `refused` if the path is a link */
   async folder(path: string, { owner, mode }: Access): Promise<void> {
+    if (await isLink(path)) {
+      const problem = `cannot give ${path} on ${hostname()} to ${owner}, because it is a symbolic link`;
+      throw new PgcmError(
+        'refused',
+        `${problem}. Replace the link with a folder, and run this command again`,
+      );
+    }
     const [user = '', group = ''] = owner.split(':');
     await this.run('install', ['-d', '-o', user, '-g', group, '-m', mode.toString(8), path]);
   }
@@ -94,6 +109,15 @@ export class System {
     const advice = `To see why, run on ${hostname()}: journalctl ${flags} --lines 20`;
     throw new PgcmError('unavailable', `systemd could not start ${units.join(' and ')}. ${advice}`);
   }
+}
+
+function ignoreMissing(error: unknown): undefined {
+  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+  throw error;
+}
+
+async function isLink(path: string): Promise<boolean> {
+  return (await lstat(path).catch(ignoreMissing))?.isSymbolicLink() === true;
 }
 
 function command(

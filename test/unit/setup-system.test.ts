@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir, userInfo } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { System } from '../../src/setup/system.js';
+
+// `pgcm init` and `pgcm join` run as root, and write into folders of other users. These users can put links there.
+describe('the installation does not change the target of a link', () => {
+  const system = new System(new AbortController().signal);
+  const access = { owner: `${userInfo().uid}:${userInfo().gid}`, mode: 0o644 };
+  const stateOf = (path: string) => [readFileSync(path, 'utf8'), statSync(path).mode & 0o777];
+  let folder: string;
+  let secret: string;
+  let path: string;
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'pgcm-system-'));
+    [secret, path] = [join(folder, 'secret'), join(folder, 'settings')];
+    writeFileSync(secret, 'secret', { mode: 0o600 });
+  });
+  afterEach(() => rmSync(folder, { recursive: true }));
+
+  it('if the link has the name of the temporary file', async () => {
+    symlinkSync(secret, `${path}.pgcm-new`);
+    assert.equal(await system.write(path, 'new', access), true);
+    assert.deepEqual(stateOf(secret), ['secret', 0o600]);
+    assert.deepEqual(stateOf(path), ['new', 0o644]);
+  });
+
+  it('if the target already has the wanted content', async () => {
+    symlinkSync(secret, path);
+    assert.equal(await system.write(path, 'secret', access), false);
+    assert.deepEqual(stateOf(secret), ['secret', 0o600]);
+  });
+
+  it('if the link has the name of a folder that pgcm needs', async () => {
+    symlinkSync(folder, path);
+    await assert.rejects(system.folder(path, { ...access, mode: 0o755 }), /is a symbolic link/);
+    assert.equal(statSync(folder).mode & 0o777, 0o700);
+  });
+});

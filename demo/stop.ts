@@ -9,6 +9,13 @@ import { databaseHosts, MARK } from './names.js';
 const folder = process.argv[2] ?? '';
 const limitMs = 10_000;
 
+if (!basename(folder).startsWith('pgcm-demo-')) {
+  process.stderr.write(
+    `'${folder}' is not the folder of a demo. To find this folder, run: ls -d /tmp/pgcm-demo-*\n`,
+  );
+  process.exit(2);
+}
+
 const { uid, gid } = statSync(folder);
 if (process.getuid?.() === 0) {
   process.setgroups?.([gid]);

@@ -233,7 +233,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
       await start;
     });
 
-    it('stop and demote end PostgreSQL', async () => {
+    it('the action stop ends PostgreSQL', async () => {
       await pg01.ok('stop', { stop_timeout: '5' });
       assert.deepEqual(await pg01.processes(), []);
       await pg01.expect('monitor', OCF.notRunning);

@@ -143,7 +143,7 @@ describe('the HTTP server of a daemon', () => {
 
   it('closes the connection if a client sends its request too slowly', async () => {
     const began = performance.now();
-    assert.match(await raw('GET /primary HTTP/1.1\r\nhost: '), /^(HTTP\/1\.1 408 .*)?/);
+    assert.match(await raw('GET /primary HTTP/1.1\r\nhost: '), /^(HTTP\/1\.1 408 |$)/);
     assert.ok(performance.now() - began < 15_000);
   });
 

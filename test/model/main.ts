@@ -28,7 +28,8 @@ Options
                        successor  pgcm supervise freezes, and a new process replaces it
                        unfenced   a member is promoted while the old primary is running
                        move       the primary is demoted for a switchover
-                       doubt=N    up to N writes to etcd get no answer
+                       restore    etcd is restored from a backup
+                       doubt=N    up to N writes to etcd are without an answer at the same time
                        losses=N   up to N members are lost for ever
   --depth N          maximum number of steps
   --states N         maximum number of states; a million states need about 1 GB of memory

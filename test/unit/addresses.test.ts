@@ -3,6 +3,7 @@ import { beforeEach, describe, it } from 'node:test';
 import { parseAddress, type Address } from '../../src/domain/address.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import { Addresses } from '../../src/cluster/addresses.js';
+import { eventually } from '../support/eventually.js';
 
 describe('the addresses of the members', () => {
   const never = new AbortController().signal;
@@ -62,5 +63,7 @@ describe('the addresses of the members', () => {
     await addresses.of(['pg01', 'pg02'], never);
     await addresses.of(['pg01', 'pg02'], never);
     assert.equal(asked, 2);
+    answers.set('pg02', parseAddress('10.77.0.12'));
+    await eventually(async () => (await of('pg02')) === '10.77.0.12');
   });
 });

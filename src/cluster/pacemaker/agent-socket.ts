@@ -43,7 +43,7 @@ export function serveAgent(
   const read = (chunk: string): void => {
     text += chunk;
     if (text.length > LONGEST) socket.destroy();
-    if (!text.endsWith('\n\n')) return;
+    if (socket.destroyed || !text.endsWith('\n\n')) return;
     socket.off('data', read);
     const answer = withEither(ending, gone.signal, (on) => take(parseOrder(text), on));
     void answer.then(({ status, text: said = '' }) => {

@@ -19,6 +19,11 @@ export interface PostgresOptions {
 
 export type Row = Readonly<Record<string, unknown>>;
 
+/** SQL for the value of a time setting, in ms. A query of pg_settings is slower, because it formats all settings. */
+export function settingInMs(name: string): string {
+  return `(extract(epoch FROM current_setting('${name}')::interval) * 1000)::float8`;
+}
+
 /** One connection to PostgreSQL. The caller has to close it with `destroy`. */
 export class Connection {
   readonly #options: PostgresOptions;

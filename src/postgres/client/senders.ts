@@ -3,7 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import type { Connection, Row } from './connection.js';
+import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
@@ -40,12 +40,10 @@ export const SENDERS = `
   FROM pg_stat_replication s
   ORDER BY s.application_name, s.pid`;
 
-/** All values in ms. */
 const SETTINGS = `
-  SELECT (SELECT setting::float8 FROM pg_settings WHERE name = 'wal_sender_timeout') AS sender_timeout,
-         (SELECT setting::float8 * 1000 FROM pg_settings WHERE name = 'wal_receiver_status_interval')
-           AS status_interval,
-         (SELECT setting::float8 FROM pg_settings WHERE name = 'wal_writer_delay') AS writer_delay`;
+  SELECT ${settingInMs('wal_sender_timeout')} AS sender_timeout,
+         ${settingInMs('wal_receiver_status_interval')} AS status_interval,
+         ${settingInMs('wal_writer_delay')} AS writer_delay`;
 
 /**
  * When a transaction with an id ends, PostgreSQL writes a WAL record, even after ROLLBACK. The primary sends this

@@ -115,7 +115,10 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
 
 /** @returns the output of pg_rewind */
 async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
-  const source = conninfoTo(options, from, { dbname: 'postgres', application_name: 'pgcm rewind' });
+  // With JIT, the primary would spend 0.3 s on compiling the query with which pg_rewind lists the files.
+  const standbyConninfo = `options='-c jit=off' ${options.standbyConninfo}`;
+  const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
+  const source = conninfoTo({ ...options, standbyConninfo }, from, login);
   const args = [
     ...['--target-pgdata', options.dataDirectory, '--source-server', source],
     ...['--progress', '--no-ensure-shutdown'],

@@ -1,7 +1,7 @@
 import { PgcmError } from '../../domain/errors.js';
 import type { ReplicationLook, Walsender } from '../../domain/replication.js';
 import { parsePosition } from '../../domain/wal-position.js';
-import { textOf, type Connection, type Row } from '../client/connection.js';
+import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
 
 /**
  * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
@@ -9,7 +9,7 @@ import { textOf, type Connection, type Row } from '../client/connection.js';
  */
 const LOOK = `
   SELECT current_setting('synchronous_standby_names') AS names, pg_current_wal_flush_lsn()::text AS flushed,
-         (SELECT setting::float8 * 1000 FROM pg_settings WHERE name = 'wal_receiver_status_interval') AS status_interval,
+         ${settingInMs('wal_receiver_status_interval')} AS status_interval,
          a.pid, a.backend_start::text AS started, a.application_name AS name, host(a.client_addr) AS address,
          l.slot_name::text AS slot, w.state, w.sync_priority AS place,
          w.sent_lsn::text AS sent, w.flush_lsn::text AS standby_flushed,

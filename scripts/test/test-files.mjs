@@ -101,7 +101,7 @@ function sharedBy(file) {
  * A file that must run alone exports `needsMachineAlone`. The value of this constant is the reason.
  */
 function needsMachineAlone(file) {
-  return textOf(file).includes('export const needsMachineAlone =');
+  return /^export const needsMachineAlone =/m.test(textOf(file));
 }
 
 function textOf(file) {

@@ -170,7 +170,7 @@ test('test files run in parallel, unless they share a playground or need the who
     return path;
   };
   const one = file('one', '');
-  const two = file('two', '');
+  const two = file('two', "const quoted = 'export const needsMachineAlone = 1';");
   const shared = ['three', 'four'].map((name) => file(name, "await Cluster.shared('x')"));
   const pacemaker = file('six', "await Cluster.sharedWithPacemaker('x')");
   const alone = file('five', "export const needsMachineAlone = 'it measures';");

@@ -71,7 +71,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
-      '`pgcm failover` causes this key. The next primary reads it. The key disappears after a minute at the latest.',
+      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The next primary reads it. The key disappears after a minute at the latest.',
     record: moveRequest,
   },
   {

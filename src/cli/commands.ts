@@ -154,7 +154,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
   },
   create: {
-    summary: 'create a cluster whose PostgreSQL pgcm runs',
+    summary: 'create a cluster in which pgcm runs PostgreSQL',
     about: [
       'Only with cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
         'PostgreSQL. If the folder postgres-data-dir is empty, the command creates a database there. If a ' +

@@ -2,7 +2,7 @@ import { hasCode, PgcmError } from '../domain/errors.js';
 import type { NodeApi } from '../domain/node-api.js';
 
 /**
- * Returns the API of a member that has no `pgcm supervise` of its own, as with Patroni. Several supervise processes on
+ * Returns the API of a member that has no `pgcm supervise` of its own. Several supervise processes on
  * other hosts (`speakers`) can answer for this member. Each call goes to the first supervise in a list. If this
  * supervise does not answer, pgcm moves it to the end of the list, and calls the next supervise.
  */

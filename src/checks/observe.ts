@@ -42,7 +42,7 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * Only used if every `pgcm supervise` answers for all members, as with Patroni. True means that this supervise cannot
+   * Only used if every `pgcm supervise` answers for all members. True means that this supervise cannot
    * answer now, but another one can. So a switchover does not need this one.
    */
   readonly isSpare?: true;

@@ -15,7 +15,7 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 
 /**
  * Whether a switchover can ignore that this node is not healthy. This is true for a standby without its own
- * `pgcm supervise` (as with Patroni), if only its PostgreSQL is broken. pgcm pauses no clients on such a node, and
+ * `pgcm supervise`, if only its PostgreSQL is broken. pgcm pauses no clients on such a node, and
  * never chooses such a standby as the new primary.
  */
 function isUnneeded({ api, name, health: found }: NodeFacts, facts: Facts): boolean {

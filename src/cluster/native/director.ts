@@ -15,7 +15,7 @@ export interface DirectedParts {
 }
 
 /**
- * An external cluster manager, such as Pacemaker. It decides when PostgreSQL runs on this host, and which member is
+ * An external cluster manager. It decides when PostgreSQL runs on this host, and which member is
  * promoted.
  */
 export interface Director {

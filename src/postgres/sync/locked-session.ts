@@ -22,7 +22,7 @@ import { readReplicationLook } from './replication-look.js';
 
 /**
  * The number of an advisory lock in the database postgres. Only the session that has this lock may change
- * synchronous_standby_names. pgcm's resource agent for Pacemaker uses this lock, too.
+ * synchronous_standby_names. pgcm's resource agent uses this lock, too.
  */
 export const NAMES_LOCK = 1_885_823_853;
 

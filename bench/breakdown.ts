@@ -28,7 +28,7 @@ export interface Milestones {
   readonly moveIssued?: number;
   /** The new primary accepted its first write. A test client (the prober) checks this every few milliseconds. */
   readonly writable?: number;
-  /** The new primary was published in etcd. */
+  /** The address of the new primary was written to etcd. */
   readonly published?: number;
   /** The last proxy had redirected its PgBouncer to the new primary. */
   readonly applied?: number;

@@ -25,7 +25,7 @@ export function chart(series: readonly Series[], window: Window, marks: readonly
     const from = window.from + index * step;
     const texts = marks.filter(({ at }) => at >= from && at < from + step).map(({ text }) => text);
     const bars = counts.map((all) => bar(all[index] ?? 0, Math.max(1, ...all)));
-    // The column `seconds` counts from the first mark, which is the start of the command.
+    // The column `seconds` counts from the first mark, which is the start of `pgcm failover`.
     const label = ((from - (marks[0]?.at ?? window.from)) / 1_000).toFixed(1);
     return `${label.padStart(9)}  ${bars.join(' ')} ${texts.join(', ')}`.trimEnd();
   });

@@ -103,8 +103,8 @@ export function waitUntilHealthy(
 }
 
 /**
- * Calls `check` repeatedly until it reports that the whole cluster works. After each check, pauses for at least as long
- * as the check took, so that the checks do not slow the cluster down.
+ * Calls `check` repeatedly until it returns undefined, which means that the cluster is healthy. After each check,
+ * pauses for at least as long as the check took, so that the checks do not slow the cluster down.
  * @throws if `check` still reports a problem after withinMs
  */
 export async function waitUntilNothingMissing(

@@ -20,7 +20,7 @@ export interface DemoOptions {
 }
 
 const leadMs = 3_000;
-/** How much time the chart shows before the start and after the end of the command. */
+/** How much time the chart shows before the start and after the end of `pgcm failover`. */
 const marginMs = 700;
 
 /** @returns the problems that judge() found. The list is empty if the demo succeeded */
@@ -96,7 +96,7 @@ function timesOf({ acks, targets }: SwitchResult, match: Match): number[] {
   return acks.filter(({ client }) => clients.has(client)).map(({ done }) => done);
 }
 
-/** Marks for the start of the command, its steps and its end. */
+/** The labels beside the chart: the start of `pgcm failover`, its steps and its end. */
 function marksOf({ lines, started, ended }: FailoverRun): Mark[] {
   const steps = lines
     .filter(({ event }) => event === 'step.start' || event === 'undo.start')

@@ -22,14 +22,14 @@ export interface LogLine {
 
 export interface FailoverOptions {
   readonly format: 'json' | 'logfmt';
-  /** More flags for the command. */
+  /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;
 }
 
 const deadlineMs = 180_000;
-/** How long an interrupted command may take to roll back. */
+/** How long an interrupted `pgcm failover` may take to undo its steps. */
 const rollBackMs = 5_000;
 
 /**

@@ -6,10 +6,10 @@ const lastLines = '5000';
 
 /**
  * Returns the time from Pacemaker's decision to fence a host until the power switch confirmed that the host is off, in
- * ms. Returns undefined if the host was not fenced. Only the node that coordinates Pacemaker logs the decision and the
- * confirmation. Any node can be the coordinator, so all logs are read.
+ * ms. Returns undefined if the host was not fenced. Only the node that coordinates Pacemaker (the DC) logs the decision
+ * and the confirmation. Any node can be the coordinator, so all logs are read.
  *
- * @param nodes all Postgres nodes that are on
+ * @param nodes all Postgres nodes that are powered on
  */
 export async function fencingOf(
   playground: Playground,

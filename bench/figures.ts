@@ -7,9 +7,9 @@ import { clientsOf, type SwitchResult } from './switch.js';
 export interface RunFigures {
   readonly stall: number;
   readonly maxWait: number;
-  /** How long the cluster manager took. NaN if unknown. */
+  /** How long the cluster manager took to move the primary. NaN if unknown. */
   readonly manager: number;
-  /** stall - manager: the time that pgcm, PgBouncer and the clients added. */
+  /** The delay that pgcm, PgBouncer and the clients added: `stall` (the time without writes) minus `manager`. */
   readonly overhead: number;
   readonly errors: number;
   readonly lost: number;

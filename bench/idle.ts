@@ -60,8 +60,8 @@ async function sampleAll(playground: Playground): Promise<Sample[]> {
 async function sample(playground: Playground, { name, kind }: HostStatus): Promise<Sample[]> {
   const all: readonly Daemon[] = ['supervise', 'proxy'];
   const daemons = all.filter((daemon) => playground.cluster.daemons[daemon].includes(kind));
-  // Read all processes at once. If a child ended between two reads, its CPU time would count twice: for the child, and
-  // for its parent.
+  // Read /proc/PID/stat of all processes with one command. If a child ended between two reads, its CPU time would count
+  // twice: for the child, and for its parent.
   const script =
     'for d in "$@"; do cat "/run/node/services/pgcm-$d/pid"; echo; done; echo --; cat /proc/[0-9]*/stat 2>/dev/null; :';
   const { stdout, stderr } = await playground.exec(name, ['sh', '-c', script, 'sh', ...daemons]);

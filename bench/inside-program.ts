@@ -59,7 +59,10 @@ export class InsideProgram<R extends { readonly kind: string }> {
     return new InsideProgram<R>(child, name);
   }
 
-  /** Waits for a record of this kind. @throws if the program ends before that, or when the signal is aborted */
+  /**
+   * Waits until the program prints a record of this kind. @throws if the program ends before that, or when the signal
+   * is aborted
+   */
   async reached(kind: R['kind'], signal: AbortSignal): Promise<void> {
     const wake = (): void => this.#wake();
     signal.addEventListener('abort', wake);

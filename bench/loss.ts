@@ -30,7 +30,10 @@ export interface LossReport extends Figures {
 }
 
 const leadMs = 3_000;
-/** After the repair, etcd still catches up and Pacemaker still runs checks. This pause lets both of them finish. */
+/**
+ * After the repair, the restarted etcd member still catches up, and Pacemaker still probes its resources. This pause
+ * lets both of them finish.
+ */
 const calmMs = 5_000;
 
 export async function benchLoss(playground: Playground, options: LossBenchOptions): Promise<LossReport> {

@@ -1,4 +1,7 @@
-/** Calculates figures from the records of the clients. Pure functions. All times come from machineClock(). */
+/**
+ * Calculates figures from the acknowledged and failed inserts of the benchmark clients. Pure functions. All times come
+ * from machineClock().
+ */
 import type { Ack, Failure } from './records.js';
 
 export interface Window {

@@ -3,7 +3,7 @@
 export interface ProcessStat {
   readonly pid: number;
   readonly parent: number;
-  /** The pid of the first process of the session. */
+  /** The pid of the first process of the Unix session. */
   readonly session: number;
   /** CPU time of the process itself, in clock ticks. */
   readonly own: number;
@@ -27,7 +27,7 @@ export function parseStat(line: string): ProcessStat | undefined {
   // The name of the command is in parentheses. It may contain spaces and parentheses.
   const match = /^(\d+) \(.*\) \S (.*)$/s.exec(line.trim());
   const fields = match?.[2]?.split(' ').map(Number) ?? [];
-  // The fields have the same numbers as in proc(5). The first one in this list is number 4, the parent.
+  // The fields have the same numbers as in proc(5). `fields` begins with field 4, the pid of the parent.
   const field = (number: number): number => fields[number - 4] ?? Number.NaN;
   const pid = Number(match?.[1]);
   const stat = {

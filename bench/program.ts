@@ -12,8 +12,8 @@ export class UsageError extends Error {
 const sameInterruptMs = 300;
 
 /**
- * Runs the work of a program. The first Ctrl-C aborts `signal`, so that the work can clean up. A second Ctrl-C ends the
- * program immediately. Errors are printed on stderr. @returns the exit status
+ * Runs `work`, the main function of a program. The first Ctrl-C aborts `signal`, so that `work` can clean up. A
+ * second Ctrl-C ends the program immediately. Errors are printed on stderr. @returns the exit status
  */
 export async function runProgram(
   name: string,

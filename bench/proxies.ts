@@ -1,4 +1,4 @@
-/** Additional simulated proxies. They run on the client host. */
+/** Runs additional instances of `pgcm proxy` on the client host, each with a simulated PgBouncer. */
 import type { Playground } from '../playground/client.js';
 import { InsideProgram } from './inside-program.js';
 import type { ProxiesConfig, ProxiesRecord } from './records.js';

@@ -6,7 +6,7 @@
 /** A statement that was acknowledged. */
 export interface Ack {
   readonly kind: 'ack';
-  /** Number of the client, counted from 0 over all targets. */
+  /** Number of the client, starting at 0. It is unique across all PgBouncers. */
   readonly client: number;
   readonly id: number;
   readonly sent: number;
@@ -106,13 +106,16 @@ export type ProxiesRecord =
 export const etcdRoles = ['follower', 'leader'] as const;
 export type EtcdRole = (typeof etcdRoles)[number];
 
-/** Arguments of routes-main.js. `bench routes` runs it in a root folder with the Debian packages of the playground. */
+/** Arguments of routes-main.js. `bench routes` runs it in a separate root file system in which etcd is installed. */
 export interface RoutesConfig {
   /** The measurement is repeated with each of these numbers of proxies. The last number gives the main result. */
   readonly sizes: readonly number[];
-  /** How many new routes are published for each size. The quick series of routes at the end is not included. */
+  /** How many new routes are published in each measurement. Five more routes follow in a burst at the end. */
   readonly puts: number;
-  /** Which etcd member is killed after a third of the routes. The death of the leader interrupts all watches. */
+  /**
+   * Which etcd member is killed after a third of the routes have been published. The death of the leader interrupts all
+   * watches.
+   */
   readonly kill: EtcdRole;
   /** How long to measure the load when nothing changes. */
   readonly idleSeconds: number;

@@ -7,7 +7,7 @@
 export interface Put {
   readonly revision: number;
   readonly at: number;
-  /** Other routes were published immediately before or after this route, so a proxy may skip this route. */
+  /** Whether this route is part of a burst: several routes published without a pause. A proxy may skip such a route. */
   readonly inBurst: boolean;
 }
 

@@ -12,13 +12,13 @@ export interface RoutesOptions {
 }
 
 /**
- * The program has its own root folder, which contains the Debian packages of the playground. The checkout is mounted
- * there at /opt/pgcm.
+ * routes-main.js runs in a separate root file system, in which etcd and the other packages for tests are installed. The
+ * checkout is mounted there at /opt/pgcm.
  */
 const program = '/opt/pgcm/dist/bench/inside/routes-main.js';
 const smallerSizes = [10, 100];
 
-/** The program prints the report as the last line on standard output. @returns its exit status */
+/** Runs routes-main.js, which prints the report as the last line on standard output. @returns its exit status */
 export function benchRoutes(options: RoutesOptions): Promise<number> {
   const { proxies, puts, kill, idleSeconds, print, signal } = options;
   const sizes = [...smallerSizes.filter((size) => size < proxies), proxies];

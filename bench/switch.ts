@@ -29,10 +29,10 @@ export interface Spread {
 export interface SwitchOptions {
   /** Which hosts' PgBouncers the clients use, and how many clients there are. */
   readonly spread: readonly Spread[];
-  /** How long the clients write before the command starts and after it has ended. */
+  /** How long the clients write before `pgcm failover` starts and after it has ended. */
   readonly leadMs: number;
   readonly format: 'json' | 'logfmt';
-  /** More flags for the command. */
+  /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
   /** Starts an additional load before the clients start. The additional load is stopped after the clients. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
@@ -42,7 +42,7 @@ export interface SwitchOptions {
 
 export interface SwitchResult extends ClientsView {
   readonly before: Roles;
-  /** The nodes that accept writes after the command has ended. */
+  /** The nodes that accept writes after `pgcm failover` has ended. */
   readonly primaries: readonly string[];
   readonly command: FailoverRun;
   readonly targets: readonly Target[];
@@ -52,7 +52,7 @@ export interface SwitchResult extends ClientsView {
   readonly daemons: readonly DaemonLine[];
   /** When the cluster manager was asked to move the primary. */
   readonly moveIssued: number | undefined;
-  /** When the new primary acknowledged the first write to the prober. */
+  /** When the new primary acknowledged the prober's first write. */
   readonly writable: number | undefined;
   /** The longest time between two checks of the prober. */
   readonly longestProbeGap: number;
@@ -119,7 +119,10 @@ async function afterwards(
   };
 }
 
-/** Lists the clients of the targets that `match` selects. Clients are numbered in the order of the targets. */
+/**
+ * Returns the numbers of the clients whose target (PgBouncer) satisfies `match`. Clients are numbered in the order of
+ * the targets.
+ */
 export function clientsOf(targets: readonly Target[], match: (target: Target) => boolean): number[] {
   return targets
     .flatMap((target) => Array.from({ length: target.clients }, () => target))

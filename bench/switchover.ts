@@ -50,7 +50,7 @@ export interface ProxiesReport {
   readonly proxies: number;
   readonly without_proxies: Series;
   readonly with_proxies: Series;
-  /** How much the median overhead grows because of the additional proxies. */
+  /** How much the additional proxies increase the median of overhead_ms, the wait that pgcm itself causes. */
   readonly growth_ms: number;
 }
 
@@ -60,8 +60,8 @@ const maxAttempts = 3;
 const retryMs = 5_000;
 const leadMs = 3_000;
 /**
- * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams, but
- * Pacemaker notices this only some seconds later.
+ * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams as a standby,
+ * but Pacemaker notices this only some seconds later.
  */
 const rejoinMs = 20_000;
 /** How long pgbench runs before the switchover, so that a checkpoint has something to write. */
@@ -75,7 +75,9 @@ export async function benchSwitchover(
   return { bench: 'switchover', ...(await measureSeries(playground, options, '')) };
 }
 
-/** Adds the write load of pgbench, and alternates between runs with and without the checkpoint step. */
+/**
+ * Adds the write load of pgbench, and alternates between runs with and without the CHECKPOINT before the switchover.
+ */
 export async function benchWithPgbench(
   playground: Playground,
   options: SwitchoverOptions,

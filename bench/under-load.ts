@@ -26,7 +26,7 @@ const statementTimeoutMs = 60_000;
  * this. Therefore targetRate is higher than minRate.
  */
 export const targetRate = 55;
-/** If a client makes fewer inserts per second before the event, the machine is too busy for useful results. */
+/** If a client makes fewer inserts per second before the primary is moved or lost, the machine is overloaded. */
 export const minRate = 50;
 const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
@@ -41,7 +41,7 @@ export function rateWarnings(rate: number): string[] {
   ];
 }
 
-/** Creates empty tables for the clients and the probers. */
+/** Creates empty tables for the clients and the probers (see startProber). */
 export async function makeTables(playground: Playground, primary: string): Promise<void> {
   const statements = [
     `drop table if exists ${tables.load}, ${tables.prober}`,
@@ -90,7 +90,10 @@ export async function stopLoad(load: InsideProgram<LoadRecord>): Promise<Clients
   return { acks, failures, window: { from: started.at, to: ended.stopped } };
 }
 
-/** Starts a prober that connects directly to PostgreSQL on this host, without PgBouncer. */
+/**
+ * Starts a prober: a program that repeatedly checks whether PostgreSQL on this host accepts writes. It connects
+ * directly, without PgBouncer.
+ */
 export function startProber(
   playground: Playground,
   { address }: HostStatus,

@@ -14,8 +14,8 @@ export interface PlaygroundChoice {
 }
 
 /**
- * Creates a playground, runs `work` with it, and removes the playground. With `keep`, the playground stays if the work
- * succeeds. A playground that was up before always stays.
+ * Creates a playground (a test cluster on this machine), runs `work` with it, and removes the playground. With `keep`,
+ * the playground stays if the work succeeds. A playground that was up before always stays.
  */
 export async function withPlayground<T>(
   { name, up, running, keep, log, signal }: PlaygroundChoice,

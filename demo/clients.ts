@@ -23,7 +23,7 @@ export const count = 6;
 /** How many rows each client tries to write per second. */
 export const rate = 50;
 const table = 'demo';
-/** How long the clients write after an event before we look at what they experienced. */
+/** How long the clients write after a switchover or a crash, before their results are collected. */
 const settleMs = 1_000;
 /** How much time the chart shows before and after the longest time without a write. */
 const marginMs = 300;
@@ -41,7 +41,7 @@ export class Clients {
   async start(): Promise<void> {
     await this.#cluster.askAsClient(`CREATE TABLE ${table} (id bigint PRIMARY KEY, client int)`);
     const { host, port, password } = this.#cluster.pgbouncer;
-    // The clients use this variable.
+    // The driver `pg` reads the password of the clients from this variable.
     process.env['PGPASSWORD'] = password;
     const config: LoadConfig = {
       ...{ targets: [{ name: 'app01', host, port, clients: count }], table },

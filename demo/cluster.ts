@@ -14,8 +14,8 @@ import { isFree, Network } from './network.js';
 import type { Programs } from './programs.js';
 
 /**
- * A program that listens on all addresses of this machine occupies its port on the loopback addresses, too. So the demo
- * does not use the usual ports.
+ * The demo avoids the usual ports, because this machine may already run PostgreSQL, PgBouncer or etcd. If such a server
+ * listens on all addresses, it blocks its port on the demo's loopback addresses, too.
  */
 const ports = { postgres: 25432, pgbouncer: 26432, api: 28080, etcd: 22379, etcdPeer: 22380 } as const;
 
@@ -84,7 +84,7 @@ export class Cluster {
     await this.#startEtcd();
     this.#start('pgbouncer', this.#programs.pgbouncer, [this.#path('app01', 'pgbouncer.ini')]);
     this.#startPgcm('app01', 'proxy');
-    // These members wait until there is a cluster.
+    // These members wait until `pgcm create` has created the cluster on pg01.
     for (const host of ['pg02', 'pg03'] as const) this.#startPgcm(host, 'supervise');
     const create = [pgcm[1], 'create', '--config-file', this.#path('pg01', 'config.toml')];
     await this.#run(pgcm[0], create);
@@ -99,7 +99,7 @@ export class Cluster {
 
   /** Waits until both standbys stream from the primary, and at least one of them is synchronous. */
   isComplete(): Promise<void> {
-    // A standby that needs a repair also streams from time to time, but not on the timeline of the primary.
+    // Compare the timelines: a standby that still needs pg_rewind also streams now and then, but on an old timeline.
     const sql = `SELECT CASE WHEN pg_is_in_recovery()
         THEN (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming')
         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
@@ -221,7 +221,7 @@ export class Cluster {
       'standby-password-file': this.#path('password'),
       'agent-state-dir': this.#path(host, 'state'),
     });
-    // Only this user can reach the socket, because the folder belongs to this user.
+    // `trust` is safe here: only the user who runs the demo can open the folder with the Unix socket.
     const access = 'local all all trust\nhost all,replication all 127.0.0.0/8 scram-sha-256\n';
     writeFileSync(this.#path(host, 'pg_hba.conf'), access);
     writeFileSync(this.#path(host, 'pg_ident.conf'), '');
@@ -252,7 +252,7 @@ export class Cluster {
       'probe-database': 'app',
       'probe-password-file': this.#path('password'),
       'probe-port': ports.postgres,
-      // This needs a capability that only root has.
+      // Closing PgBouncer's connections to a lost primary needs CAP_NET_ADMIN, and the demo runs without root.
       'destroy-sockets': false,
     });
     const users = ['app', 'pgbouncer'].map((user) => `"${user}" "${this.#password}"\n`);
@@ -285,7 +285,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
       'api-token-file': this.#path('password'),
       'failover-api-endpoints': databaseHosts.map((name) => `${this.#addressOf(name)}:${ports.api}`),
       'http-address': 'off',
-      // Every database host expects a PgBouncer beside it. Here, all hosts share one.
+      // Every `pgcm supervise` expects a PgBouncer beside it. Here, all hosts share one.
       'proxy-socket': this.#path('app01', 'proxy.sock'),
       'pgbouncer-socket-dir': this.#path('app01'),
       'pgbouncer-port': ports.pgbouncer,
@@ -362,7 +362,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
 
 async function query(config: ClientConfig, sql: string): Promise<readonly Row[]> {
   const client = new Client(config);
-  // A lost connection also makes the query fail.
+  // Ignore the error event: if the connection is lost, the query below throws anyway.
   client.on('error', () => undefined);
   try {
     await client.connect();

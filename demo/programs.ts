@@ -54,7 +54,7 @@ async function download(folder: string, signal: AbortSignal): Promise<void> {
     });
   try {
     const plan = await run('apt-get', ['install', '--simulate', '--no-install-recommends', ...packages]);
-    // PostgreSQL needs LLVM, the largest package, only for the setting jit.
+    // Skip LLVM, the largest package. PostgreSQL needs it only for JIT, which the demo turns off.
     const missing = [...plan.stdout.matchAll(/^Inst (?!libllvm)(\S+)/gm)].map(([, name = '']) => name);
     await run('apt-get', ['download', ...missing]);
     for (const file of readdirSync(unfinished)) await run('dpkg', ['--extract', file, 'root']);

@@ -15,7 +15,7 @@ import { ask, endWorld, requireWorld } from './world-process.js';
 export type { OtherSetup, UpOptions } from './up.js';
 export type { HostStatus, WorldStatus } from './protocol.js';
 
-/** Deadline for a request to the daemon inside the playground. The longest request is the start of a host. */
+/** Deadline for a request to the daemon that controls the hosts (world/main.ts). It allows time to boot a host. */
 const controlTimeoutMs = 40_000;
 const execTimeoutMs = 30_000;
 

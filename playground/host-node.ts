@@ -4,8 +4,8 @@ import { PlaygroundError } from './errors.js';
 import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
- * The hosts and the Debian package run pgcm with this major version. With Node.js 20, clients wait about a third longer
- * in a switchover.
+ * The major version of Node.js on the playground's hosts and in pgcm's Debian package. With Node.js 20, clients wait
+ * about a third longer in a switchover.
  */
 export const nodeVersion = '24';
 

@@ -15,8 +15,8 @@ export interface InsideOptions {
  * for this.
  *
  * nsenter does not pass on signals. Therefore kill() of the returned child sends the signal to the command itself.
- * @param world the PID of the playground's init process, as this machine sees it
- * @param init the PID of the host's init process, as the playground sees it
+ * @param world the PID of the playground's init process, in the PID namespace of this machine
+ * @param init the PID of the host's init process, in the PID namespace of the playground
  */
 export function spawnInside(
   world: number,

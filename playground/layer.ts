@@ -21,10 +21,10 @@ import { layerUsers } from './processes.js';
 import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
- * All hosts start from the "layer". The layer is an overlay with the installed Debian packages. A new Postgres node
- * also starts from the "seed". The seed is a data directory. If the hosts run the Debian release of this machine, the
- * overlay lies over this machine's root folder. For another release, mmdebstrap creates a root folder first. The cache
- * folder contains:
+ * The "layer" is an overlayfs layer with the installed Debian packages. All hosts of the playground share it. The
+ * "seed" is a prepared data directory, which each new Postgres node copies. If the hosts run the Debian release of this
+ * machine, the overlay lies over this machine's root folder. For another release, mmdebstrap creates a root folder
+ * first. The cache folder contains:
  *
  *     layers/KEY/upper     the files that apt-get changed
  *     layers/KEY/work/ID   a work folder for each running playground
@@ -57,7 +57,7 @@ export interface LayerRequest {
   readonly signal: AbortSignal;
 }
 
-/** Increase this number when a change of layer-build.sh changes the contents of the layer. */
+/** Part of the cache key. Increase it to force a new layer after you have changed what layer-build.sh installs. */
 const recipe = 3;
 const hostPackages = 'docker/packages.txt';
 /** How many layers stay in a cache folder. The same number of seeds stays, too. */
@@ -91,7 +91,7 @@ export async function ensureLayer(request: LayerRequest): Promise<Layer> {
   }
 }
 
-/** Each release and each package file has a cache folder of its own, because a cache folder keeps only a few layers. */
+/** Each Debian release and each package list has its own cache folder, so their layers do not evict each other. */
 function cacheFor({ cache, packages: more, release }: LayerRequest): string {
   return join(
     cache,
@@ -163,7 +163,7 @@ function packages(file: string, release: Release): string[] {
 }
 
 /**
- * The names and contents of all files in the folder docker/, except documentation. If one of these files changes, a new
+ * The names and contents of the files directly in docker/, except documentation. If one of these files changes, a new
  * seed is built, because docker/make-seed may use this file.
  */
 function seedSources(): string[] {

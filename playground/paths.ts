@@ -17,7 +17,7 @@ export interface PlaygroundPaths {
   readonly lock: string;
   readonly config: string;
   readonly controlSocket: string;
-  /** The socket of the power switch. It exists only inside the playground. */
+  /** The socket of the simulated power switch, which fences nodes. It exists only inside the playground. */
   readonly powerSocket: string;
   readonly logs: string;
   /** Mount point of the playground's tmpfs. Outside the playground this is an empty folder. */

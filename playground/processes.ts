@@ -76,7 +76,7 @@ function describe(pid: number): MarkedProcess | undefined {
  * Kill every process with this marker and wait until all are gone.
  *
  * Kill the PID 1 of each namespace first. Its parent (`unshare`) then collects its exit status and ends by itself. If a
- * parent does not end by itself, a later round kills it. A process that starts meanwhile is found, too, because a fork
+ * parent does not end by itself, the loop kills it later. A process that starts meanwhile is found, too, because a fork
  * copies the command line with the marker.
  * @param keep PID of a process that must live on
  * @returns how many processes were killed

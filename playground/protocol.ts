@@ -1,6 +1,6 @@
 /**
- * The protocol between the playground command and the daemon inside the playground. Each connection to the Unix socket
- * control.sock carries one request and one reply, each a line of JSON.
+ * The protocol between the playground command and the daemon that controls the hosts (world/main.ts). Each connection
+ * to the Unix socket control.sock carries one request and one reply, each a line of JSON.
  */
 import type { HostKind } from './plan.js';
 
@@ -26,7 +26,7 @@ export interface HostStatus {
    * it.
    */
   readonly fenced: boolean;
-  /** The PID of the host's init process, as the playground sees it. */
+  /** The PID of the host's init process, in the PID namespace of the playground. */
   readonly pid?: number;
   /** Whether all services of the host have been started since the host booted. */
   readonly started: boolean;

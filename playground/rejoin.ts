@@ -5,8 +5,8 @@ import { PlaygroundError } from './errors.js';
 import type { HostStatus } from './protocol.js';
 
 /**
- * The lock file of the stock agent, ocf:heartbeat:pgsql. The agent's parameter tmpdir sets the folder (see
- * docker/node/cib.sh).
+ * The lock file of Pacemaker's stock resource agent, ocf:heartbeat:pgsql. The agent's parameter tmpdir sets the folder
+ * (see docker/node/cib.sh).
  */
 const lockFile = '/var/lib/postgresql/tmp/PGSQL.lock';
 
@@ -118,7 +118,7 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   );
   if (status !== 0)
     throw new PlaygroundError(`${lost}: cannot copy the data from ${primary.name}: ${stderr.trim()}`);
-  // The agent bans a standby that had received more WAL than the new primary. Remove the ban.
+  // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Remove it.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
   // Pacemaker may have tried to start PostgreSQL before the copy was complete. If this attempt fails after `readmit` has
   // cleared the earlier failures, Pacemaker keeps PostgreSQL down. So readmit the node again if it does not stream.

@@ -24,7 +24,7 @@ export interface UpOptions {
   readonly cluster?: ClusterName | undefined;
   /** Number of application hosts. With Pacemaker: 0 to 9, by default 1. With Patroni: 1 to 9, by default 2. */
   readonly apps?: number | undefined;
-  /** What a host loses when it loses its power: see DiskKind. The default is 'keeping'. */
+  /** Whether a power loss discards unsynced writes ('losing') or not ('keeping', the default). */
   readonly disks?: DiskKind | undefined;
   /**
    * How the cluster powers off a lost node. Only with Pacemaker. The default is 'playground', the power switch of the
@@ -44,7 +44,7 @@ export interface UpOptions {
   readonly patroni?: PatroniSettings | undefined;
   /** With 'hosts', `up` returns as soon as every host has booted, without waiting for a working cluster. */
   readonly until?: 'hosts' | 'cluster' | undefined;
-  /** Run another kind of cluster on the hosts. Only with `until: 'hosts'`. */
+  /** Runs other software instead of pgcm on the hosts, such as pg_auto_failover. Only with `until: 'hosts'`. */
   readonly instead?: OtherSetup | undefined;
   /** How long to wait for the cluster after the hosts have booted. The default is 180 s. */
   readonly timeoutMs?: number | undefined;
@@ -62,7 +62,7 @@ export interface OtherSetup {
   readonly packages: string;
 }
 
-/** The default values of Patroni, and in addition synchronous replication. */
+/** Patroni's defaults, except that synchronous replication is on. */
 const patroniDefaults: PatroniSettings = {
   ...{ ttl: 30, loop_wait: 10, retry_timeout: 10, maximum_lag_on_failover: 1_048_576 },
   synchronous_mode: true,
@@ -180,7 +180,7 @@ async function waitForHosts(paths: PlaygroundPaths, signal: AbortSignal): Promis
   }
 }
 
-/** @returns undefined while the daemon has not opened its socket yet */
+/** @returns undefined until the playground's daemon (world/main.ts) has opened its socket */
 async function askOnceThere(paths: PlaygroundPaths, signal: AbortSignal): Promise<WorldStatus | undefined> {
   try {
     return await ask(paths, { command: 'status' }, 5_000, signal);

@@ -14,7 +14,7 @@ export type FencingKind = 'playground' | 'none';
 export type PatroniSettings = Readonly<Record<string, string | number | boolean>>;
 
 /**
- * The plan of a playground. `up` writes it to world.json, and the daemon of the playground reads this file when it
+ * The settings of a playground. `up` writes it to world.json, and the daemon of the playground reads this file when it
  * starts. Commands that delete old folders of the package cache also read this file, because they must keep the folders
  * that the playground uses.
  */
@@ -36,7 +36,7 @@ export interface WorldConfig {
   readonly node: string;
   /** Folder in the package cache that contains the Debian packages of the hosts (see layer.ts). */
   readonly layer: string;
-  /** Folder in the package cache that contains the data directory of a new Postgres node. */
+  /** Folder in the package cache that contains the data directory that new Postgres nodes copy. */
   readonly seed: string;
   /** Code name of the Debian release that the hosts run. */
   readonly release: string;

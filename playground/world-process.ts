@@ -31,7 +31,7 @@ const endDeadlineMs = 30_000;
 /** Start the world in the background. It keeps running after this process has ended, until endWorld() ends it. */
 export function startWorld(paths: PlaygroundPaths, config: WorldConfig): void {
   makePrivate(paths.world);
-  // endWorld() deletes the work folder, and reads its name from the configuration. So write the configuration first.
+  // Write the configuration before creating `layerWork`: endWorld() needs it to find and delete that folder.
   writeWorldConfig(paths.config, config);
   mkdirSync(config.layerWork, { recursive: true });
   const log = openSync(join(paths.logs, 'world.log'), 'a');
@@ -77,7 +77,7 @@ function removeLayerWork(paths: PlaygroundPaths): void {
   try {
     rmSync(readWorldConfig(paths.config).layerWork, { recursive: true, force: true });
   } catch (error) {
-    // `up` was killed before it had written the whole configuration. Then the work folder does not exist yet.
+    // `up` was killed before it had written the whole configuration. Then the folder `layerWork` does not exist yet.
     if (error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'ENOENT') return;
     throw error;
   }

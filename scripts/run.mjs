@@ -76,7 +76,7 @@ const commands = {
     try {
       if (wanted.needsMachine) requireMachine();
       prepare(true);
-      // The tests use WAL files of 1 MB. playground/layer.ts says why.
+      // The tests use WAL segments of 1 MB, so that pg_rewind has less to copy.
       process.env.PGCM_WAL_SEGMENT ??= '1';
       if (wanted.installsFirst) packages();
     } catch (error) {

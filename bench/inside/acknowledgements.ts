@@ -16,7 +16,7 @@ const followed = { pollInterval: 60_000, getTimeout: 3_000 };
  */
 export class Acknowledgements {
   readonly sightings: Sighting[] = [];
-  /** The revision of the newest route that each proxy has confirmed. */
+  /** The etcd revision of the newest route that each proxy has confirmed. */
   readonly #newest = new Map<string, number>();
   readonly #seen = new Map<string, bigint>();
   readonly #changed = new WakeUp();
@@ -53,7 +53,7 @@ export class Acknowledgements {
       const { id, route } = proxyState.parse(value, key);
       if (route === undefined) continue;
       const revision = Number(route.revision);
-      // The proxy has not confirmed a new route. It has only updated another field.
+      // The proxy has not confirmed a new route. It has only updated another field of its key in etcd.
       if (this.#newest.get(id) === revision) continue;
       this.#newest.set(id, revision);
       this.sightings.push({ proxy: id, revision, at });

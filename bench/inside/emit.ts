@@ -1,8 +1,8 @@
 const flushMs = 200;
 
 /**
- * Writes records to standard output, a few times per second. Writing each record separately would cost more CPU time
- * than the load itself.
+ * Writes measurements (records) to standard output as JSON lines, a few times per second. Writing each record
+ * separately would cost more CPU time than the inserts that are measured.
  */
 export class Emitter {
   #lines: string[] = [];

@@ -19,9 +19,9 @@ const choosing: ClientConfig = {
 };
 
 /**
- * One client. It makes autocommit inserts at a fixed pace over one connection, one at a time. It never repeats a failed
- * insert. Failed statements, lost connections and failed attempts to connect are recorded as failures. After an ERROR
- * of the server, the client keeps its connection. After any other failure, it connects again.
+ * One benchmark client. It makes autocommit inserts at a fixed pace over one connection, one at a time. It never
+ * repeats a failed insert. Failed statements, lost connections and failed attempts to connect are recorded as failures.
+ * After an ERROR of the server, the client keeps its connection. After any other failure, it connects again.
  */
 export class LoadClient {
   #connection: Client | undefined;
@@ -29,8 +29,8 @@ export class LoadClient {
   /** Set if the connection was lost while a statement was running. */
   #lostMeanwhile: Error | undefined;
   /**
-   * The last warning for the current statement. If the wait for the standby was cancelled, PostgreSQL confirms the
-   * commit with a warning.
+   * The last warning for the current statement. If a commit is cancelled while it waits for the synchronous standby,
+   * PostgreSQL reports success with a warning. Such a commit can be lost, so it counts as a failure.
    */
   #warning: string | undefined;
   #sequence = 0;

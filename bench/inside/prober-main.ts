@@ -24,7 +24,7 @@ while (!stop.aborted) {
   if (record.kind !== last) emitter.emit(record);
   last = record.kind;
   const ended = machineClock();
-  // Pause for at least as long as the check took, so that the prober does not slow down the promotion.
+  // Pause for at least as long as the check took, so that this program does not slow down the promotion.
   const pause = Math.max(begun + config.intervalMs - ended, ended - begun);
   await delay(pause, undefined, { signal: stop }).catch(() => undefined);
   const now = machineClock();

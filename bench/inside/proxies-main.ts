@@ -1,5 +1,6 @@
 /**
- * Runs on the client host and starts many simulated proxies. Usage: proxies-main.js CONFIG (ProxiesConfig as JSON)
+ * Runs on the client host and starts many instances of `pgcm proxy`, each with a simulated PgBouncer. Usage:
+ * proxies-main.js CONFIG (ProxiesConfig as JSON)
  */
 import { setMaxListeners } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -9,8 +9,8 @@ import type { Put } from '../route-figures.js';
 import type { Acknowledgements } from './acknowledgements.js';
 
 /**
- * A proxy has this much time to apply a new route (the address of the primary), or a later one. Otherwise the route
- * counts as missed.
+ * A proxy has this much time to apply a new route (the address of the primary). The route counts as missed if the proxy
+ * has applied neither this route nor a newer one by then.
  */
 export const limitMs = 10_000;
 /**

@@ -13,8 +13,8 @@ export interface BouncerFiles {
 const loginRetryOfFile = '15';
 
 /**
- * Behaves like the console of a PgBouncer with one database and no clients. RELOAD reads the config file. PAUSE and
- * RESUME write a file and read it back. So PAUSE and RESUME take some time, as with a real PgBouncer. All file
+ * Behaves like the admin console of a PgBouncer with one database and no clients. RELOAD reads the config file. PAUSE
+ * and RESUME write a file and read it back. So PAUSE and RESUME take some time, as with a real PgBouncer. All file
  * operations are synchronous, because this needs the least CPU time. Many simulated PgBouncers and their proxies share
  * one process.
  */

@@ -24,7 +24,10 @@ export const followed = { pollInterval: 60_000, getTimeout: etcdTimes.timeout };
 const bouncerTimeout = 5_000;
 const retryInterval = 3_000;
 
-/** A `pgcm proxy` with its own etcd client and a simulated PgBouncer, but without a control socket. */
+/**
+ * A `pgcm proxy` with its own etcd client and a simulated PgBouncer, but without the Unix socket for requests from
+ * `pgcm supervise`.
+ */
 export class SimulatedProxy implements Service {
   private constructor(
     readonly name: string,

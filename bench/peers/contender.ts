@@ -8,12 +8,12 @@ export type PeerEvent = (typeof events)[number];
 /** One cluster manager in the comparison: how to start it, move its primary and repair it. */
 export interface Contender {
   readonly name: string;
-  /** What the hosts run. */
+  /** The options with which the test cluster (the playground) is started. */
   readonly up: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead'>;
   /** The report contains the versions of these Debian packages. The version of PostgreSQL is always added. */
   readonly packages: readonly string[];
   readonly methods: readonly ConnectionMethod[];
-  /** Waits until the cluster works. Its hosts are already on. */
+  /** Waits until the cluster works. Call this after its hosts have been powered on. */
   begin(playground: Playground, signal: AbortSignal): Promise<void>;
   /**
    * Does a planned switchover as the documentation of the manager recommends. @throws Refused if the manager refuses

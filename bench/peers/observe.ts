@@ -26,7 +26,10 @@ export interface ObserveOptions {
   readonly signal: AbortSignal;
 }
 
-/** How long the clients write before the event. They write for the same time again after the recovery. */
+/**
+ * How long the clients write before the switchover or the power loss. They write for the same time again after the
+ * recovery.
+ */
 const leadMs = 3_000;
 const pollMs = 50;
 /**
@@ -47,7 +50,7 @@ export async function observe(
   await makeTables(playground, from.name);
   const hosts = await playground.hosts();
   const staying = event === 'loss' ? hosts.filter(({ name }) => name !== from.name) : hosts;
-  // Clients that choose the host themselves also have the lost host in their list.
+  // Clients with a list of hosts (like libpq) get all hosts, including the one that will lose its power.
   const targets = method.targets(method.choosesHost === true ? hosts : staying, clients);
   const load = await startLoad(playground, targets);
   try {

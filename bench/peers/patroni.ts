@@ -83,7 +83,7 @@ async function missingServices(playground: Playground): Promise<Missing> {
   return slow === undefined ? undefined : `the services on ${slow.name} to start`;
 }
 
-/** HAProxy takes the place of pgcm and PgBouncer. */
+/** Stops pgcm and PgBouncer on the application host, and starts HAProxy instead. */
 async function replacePgcm(playground: Playground): Promise<void> {
   const init = '/opt/pgcm/docker/init.py';
   const commands = [
@@ -130,7 +130,7 @@ async function patronictl(playground: Playground, node: string, ...args: string[
   return `${stdout}\n${stderr}`;
 }
 
-/** Asks Patroni, PostgreSQL and HAProxy. Returns the first thing that does not work yet. */
+/** Checks Patroni, PostgreSQL and HAProxy. Describes the first problem, or returns undefined if all is well. */
 async function missing(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');
   const view = await look(playground, nodes[0]?.name ?? '');

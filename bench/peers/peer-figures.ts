@@ -19,7 +19,7 @@ export interface PeerRun {
   readonly errorsPerClient: number;
   readonly lost: number;
   readonly doubt: number;
-  /** Acknowledged statements per second of the slowest client before the event. */
+  /** Acknowledged statements per second of the slowest client before the switchover or the power loss. */
   readonly rate: number;
 }
 

@@ -17,7 +17,7 @@ export interface PeersOptions {
   readonly clients: number;
   /** Names of the cluster managers to measure. An empty list selects all of them. */
   readonly only: readonly string[];
-  /** The name of the playground. Each cluster manager gets a new playground with this name. */
+  /** The name of the playground (test cluster). Each cluster manager gets a new playground with this name. */
   readonly name: string;
   /** The Debian release of the hosts. UpOptions describes the default. */
   readonly release: string | undefined;
@@ -126,7 +126,8 @@ async function observeWithRetries(
 }
 
 /**
- * The versions of Node.js and of these Debian packages on the hosts. VERSION stands for the PostgreSQL version.
+ * The versions of Node.js and of these Debian packages on the hosts. In a package name, VERSION stands for the
+ * PostgreSQL version.
  * @throws if a program is not installed
  */
 async function versionsOf(

@@ -4,7 +4,7 @@ import { sql, waitUntilNothingMissing } from '../cluster.js';
 import { giveUpOnSilence, multiHost, ofKind, type Contender } from './contender.js';
 import { missingReplication } from './replication.js';
 
-/** Settings of the monitor, in milliseconds. About a quarter of the default values. */
+/** Timeouts of pg_auto_failover's monitor, in milliseconds. They are about a quarter of the default values. */
 const shorterTimes = {
   health_check_period: 1_000,
   health_check_timeout: 1_000,
@@ -90,7 +90,7 @@ interface NodeState {
   readonly assigned_group_state: string;
 }
 
-/** Asks the monitor and PostgreSQL. Returns the first thing that does not work yet. */
+/** Checks the monitor and PostgreSQL. Describes the first problem, or returns undefined if all is well. */
 async function missing(playground: Playground): Promise<Missing> {
   const states = JSON.parse(
     await autoctl(playground, monitor, 'show', 'state', '--json'),

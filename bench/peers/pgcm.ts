@@ -7,8 +7,8 @@ import { spreadClients } from '../under-load.js';
 import { Refused, type Contender } from './contender.js';
 
 /**
- * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams, but Pacemaker
- * notices this only some seconds later.
+ * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams as a standby,
+ * but Pacemaker notices this only some seconds later.
  */
 const rejoinMs = 20_000;
 /** The exit status of `pgcm failover` when a check refuses the switchover. */

@@ -62,7 +62,7 @@ const optionTypes = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-/** Each of these options works only with the kind of cluster that is named here. */
+/** For each of these options, the value of --cluster that it requires. */
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */

@@ -9,8 +9,8 @@ import { constants } from 'node:os';
 export async function enter(
   start: (foreground: boolean) => ChildProcess | Promise<ChildProcess>,
 ): Promise<number> {
-  // On a terminal, Ctrl-C sends SIGINT to every process in the foreground, including the command. Then this process
-  // must not forward SIGINT.
+  // On a terminal, Ctrl-C sends SIGINT to every process in the foreground, including the command. So do not forward
+  // SIGINT, or the command would get it twice.
   const foreground = process.stdin.isTTY;
   const child = await start(foreground);
   const forward = (signal: NodeJS.Signals): void => {

@@ -140,8 +140,8 @@ async function purge(args: Arguments): Promise<number> {
 }
 
 /**
- * Delete the package cache. It contains the installed packages of the hosts, and the data directory of a new Postgres
- * node.
+ * Delete the package cache. It contains the installed packages of the hosts, and the data directory that new Postgres
+ * nodes copy.
  * @returns false if there was no cache
  * @throws PlaygroundError if a playground or another command is using the cache
  */

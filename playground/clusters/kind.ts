@@ -12,7 +12,7 @@ export interface ClusterKind {
   readonly daemons: Readonly<Record<DaemonName, readonly HostKind[]>>;
   /**
    * Asks the cluster manager on this node for the state of the cluster. If the cluster manager does not answer, the
-   * view is empty.
+   * result has no quorum and no nodes.
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**

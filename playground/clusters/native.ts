@@ -48,7 +48,7 @@ interface EntitlementRecord {
   readonly entitled: Readonly<Record<string, string>>;
 }
 
-/** @param text etcd's answer to `question`. Any other text gives an empty view. */
+/** @param text etcd's answer to `question`. For any other text, the result has no quorum and no nodes. */
 export function readNative(text: string): ClusterView {
   const [reported = [], [entitlement] = []] = (
     (parseObject(text) as EtcdAnswer | undefined)?.responses ?? []

@@ -5,7 +5,7 @@ import { buildError, lockCache, runBuildScript } from '../layer.js';
 import { cacheRoot, makePrivate, type PlaygroundPaths } from '../paths.js';
 import type { Release } from '../release.js';
 
-/** Increase this number when a change of hosts-build.sh changes its result. */
+/** Part of the cache key. Increase it to force a new build after you have changed what hosts-build.sh installs. */
 const recipe = 1;
 
 /** The hosts can install these packages and their dependencies without network access. */
@@ -24,8 +24,8 @@ export interface BuildRequest {
 }
 
 /**
- * @returns the folder that hosts-build.sh has built for this Debian release. If it is not in the cache, it is built first.
- * This needs the network.
+ * @returns the folder with the Debian system from which the hosts boot. If it is not in the cache, hosts-build.sh
+ * builds it first, which needs the network.
  */
 export async function ensureBuild(request: BuildRequest): Promise<string> {
   const { release, environment, paths, log, signal } = request;

@@ -87,7 +87,7 @@ export class Hosts {
   /** Runs a command in a shell on the host, as root. */
   async run(host: string, command: string, options: CommandOptions = {}): Promise<RunResult> {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    // If this process gives up, systemd ends the command on the host.
+    // The timeout of run() does not kill the command on the host, so give systemd the same time limit.
     const limit = `--property=RuntimeMaxSec=${Math.ceil(timeoutMs / 1000)}`;
     const args = this.entrance(host, 'run', '--pipe', '--wait', limit, ...shell(command));
     return run('nsenter', args, { ...options, timeoutMs });

@@ -30,7 +30,8 @@ interface Running {
 const bootDeadlineMs = 30_000;
 
 /**
- * One host, with its disk, power and network cable. Its disk survives a power loss (see DiskKind for the exception).
+ * One simulated host, with its disk, power and network cable. Its files survive a power loss. With `disks: 'losing'`,
+ * unsynced writes are lost.
  */
 export class Host {
   private state: State = { power: 'off', reason: 'not started yet', since: new Date() };
@@ -50,8 +51,8 @@ export class Host {
   }
 
   /**
-   * The disk is an overlay over the package layer. It is mounted outside of the host's own namespaces, so it stays when
-   * the host's processes end.
+   * The disk is an overlay on top of the Debian packages that all hosts share. It is mounted outside of the host's own
+   * namespaces, so it stays when the host's processes end.
    */
   async makeDisk(layerRoot: string): Promise<void> {
     const folder = join(this.config.world, 'hosts', this.plan.name);
@@ -72,8 +73,8 @@ export class Host {
   }
 
   /**
-   * There are two disks, so that one can be full while the other has space. The data disk has room for only two copies
-   * of the data directory. So a test that fills the data disk does not fill the disk of this machine.
+   * Creates two disks, so that a test can fill PostgreSQL's disk while etcd still has space. The data disk has room for
+   * only two copies of the data directory. So such a test does not fill the disk of this machine.
    */
   private async makeLosingDisks(folder: string): Promise<void> {
     const disk = (name: string, mebibytes: number, ...folders: string[]): LosingDisk =>

@@ -1,8 +1,8 @@
 import { runChecked, run } from '../exec.js';
 
 /**
- * The playground's network: one switch, and a cable to each host. They are in the network namespace that surrounds all
- * hosts.
+ * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. They are in the
+ * network namespace that surrounds all hosts.
  */
 
 const bridge = 'switch0';
@@ -26,8 +26,8 @@ export async function plugIn(host: string, address: string, pid: number, connect
 }
 
 /**
- * Like a real machine, a host keeps its MAC address when it boots. Otherwise, others would send to the old address for up
- * to 45 s.
+ * Like a real machine, a host keeps its MAC address when it boots. Otherwise, the ARP caches of the other hosts would
+ * be wrong for up to 45 s.
  */
 function macOf(address: string): string {
   const bytes = address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'));

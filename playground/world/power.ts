@@ -28,7 +28,7 @@ export class PowerSwitch {
   }
 
   private serve(socket: Socket): void {
-    // The connection breaks if a node asks the switch to power off the node itself.
+    // The connection breaks if a node fences itself.
     socket.on('error', () => socket.destroy());
     onLine(socket, (line) => {
       void this.answer(line).then((answer) => {

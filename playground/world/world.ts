@@ -10,8 +10,8 @@ import { makeSwitch } from './links.js';
 import { PowerSwitch } from './power.js';
 
 /**
- * All hosts of a playground, and the network, the package layer and the power switch that they share. This class runs
- * in the namespaces that surround all hosts.
+ * All hosts of a playground, and what they share: the network, the power switch, and the "layer" (a folder with the
+ * installed Debian packages). This class runs in the namespaces that surround all hosts.
  */
 export class World {
   readonly power: PowerSwitch;
@@ -67,8 +67,7 @@ export class World {
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
     // The layer is the upperdir, although nobody writes to it. It cannot be a second lowerdir, because the kernel
-    // refuses a lowerdir that lies inside another one. Other playgrounds may already use the same upperdir. With
-    // `index=on`, the kernel would refuse to mount it once more.
+    // refuses a lowerdir that lies inside another one. `index=off` lets several playgrounds mount the same upperdir.
     const options = `lowerdir=${baseOf(layer)},upperdir=${join(layer, 'upper')},workdir=${layerWork},index=off`;
     await this.mount('overlay', options, layerRoot);
     for (const host of this.hosts.values()) await host.makeDisk(layerRoot);

@@ -3,7 +3,10 @@ import { keys } from '../../src/etcd/stores/keys.js';
 import { lockPrefix } from '../../src/etcd/stores/lock-key.js';
 import { replaceGenerated } from './markdown.js';
 
-/** Shell commands that create a role for each entry of etcdRights. The variables NAMESPACE and MASTER must be set. */
+/**
+ * Shell commands that create a role for each entry of etcdRights. They need two shell variables: NAMESPACE (the option
+ * etcd-namespace) and MASTER (the option etcd-postgres-master-key).
+ */
 export function roleCommands(): string {
   return Object.entries<Rights>(etcdRights)
     .map(([role, rights]) => {
@@ -21,7 +24,7 @@ function keyOf(place: Place): string {
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;
 }
 
-/** Puts these shell commands into the text of docs/manual.md. */
+/** Puts the result of roleCommands() into the text of docs/manual.md. */
 export function withRoleCommands(document: string): string {
   return replaceGenerated(document, 'etcd-roles', roleCommands().replace(/^(?=.)/gm, '    '));
 }

@@ -1,7 +1,7 @@
 import { decisions, type Decision, type View } from '../../src/cluster/native/decide.js';
 import { replaceGenerated, table } from './markdown.js';
 
-/** The conditions of the decision table in words. `describe` joins the texts of a row with semicolons. */
+/** The English text for each condition in `decisions`, the rules by which `pgcm supervise` runs PostgreSQL. */
 const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance is on',
   record: ([state]) =>

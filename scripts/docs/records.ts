@@ -17,7 +17,7 @@ export interface RecordEntry {
   readonly record: { readonly schema: z.ZodType };
 }
 
-/** All records, in the order of docs/records.md. */
+/** All JSON values ("records") that pgcm stores in etcd or prints, in the order of docs/records.md. */
 export const allRecords: readonly RecordEntry[] = [
   {
     title: 'The holder of the failover lock',

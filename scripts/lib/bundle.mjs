@@ -24,5 +24,5 @@ await build({
     codeSplitting: { groups: [{ test: library, name: fileOf, debugName: 'libraries' }] },
   },
 });
-// /usr/bin/pgcm can be a link to this file.
+// /usr/bin/pgcm can be a link to main.js, so main.js must be executable.
 chmodSync(join(target, 'main.js'), 0o755);

@@ -48,8 +48,8 @@ export function hashOf(files, ...texts) {
 }
 
 /**
- * Gives this folder and its contents to the user who owns the checkout. This is only done if the program runs as root,
- * because that user could not delete root's files.
+ * If the program runs as root, chowns this folder and its contents to the owner of the checkout. Without this, the
+ * owner could not delete the files that root has created.
  */
 export function giveToOwner(path) {
   const { uid, gid } = statSync(repository);
@@ -70,8 +70,8 @@ function give(path, uid, gid) {
  * Waits until no other process is preparing this checkout (installing packages or compiling), and then runs `action`.
  * @throws Problem if another process still prepares this checkout after 10 minutes
  *
- * flock(1) inherits the open folder and locks it. The lock belongs to the open folder, not to flock. So the lock stays
- * when flock ends. The lock disappears when this process ends, even if this process is killed.
+ * flock(1) locks a file descriptor that it inherits from this process. This process keeps the descriptor open, so the
+ * lock stays when flock exits. The lock disappears when this process ends, even if this process is killed.
  */
 export function withLock(onWait, action) {
   const folder = openSync(repository, 'r');

@@ -1,5 +1,5 @@
-// Messages about the preparation go to stderr, so that `npm run playground -- status --json` prints only JSON on
-// stdout.
+// Progress messages (installing, compiling) go to stderr, so that `npm run playground -- status --json` prints only
+// JSON on stdout.
 import { performance } from 'node:perf_hooks';
 
 export function say(line) {

@@ -78,7 +78,7 @@ function build(loud) {
 
 /**
  * Installs the Debian packages of the playground's hosts, unless they are in the cache.
- * @param environment more variables, such as PGCM_RELEASE
+ * @param environment additional environment variables, such as PGCM_RELEASE
  */
 export function packages(environment) {
   const status = node([compiled('playground/main'), 'layer', 'ensure'], environment);

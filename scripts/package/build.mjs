@@ -50,7 +50,7 @@ export async function buildPackage(args) {
     architecture,
     version,
     cache: inRepository('dist', 'package'),
-    // Everything that is generated from the code of pgcm.
+    // The functions that generate the help, the manual page and the shell completions.
     texts: await import(compiled('scripts/package/texts')),
     nodeVersion: (await import(compiled('playground/host-node'))).nodeVersion,
   };

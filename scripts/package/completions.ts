@@ -10,7 +10,7 @@ function valueOf(name: OptionName): Value {
   const { label } = declaration(name).kind;
   if (label === '') return { kind: 'none' };
   if (label === 'PATH') return { kind: 'file' };
-  // The label of a choice consists of its values: primary|replica
+  // If an option has a fixed set of values, its label lists them, for example primary|replica.
   return /^[a-z|-]+$/.test(label) ? { kind: 'words', words: label.replaceAll('|', ' ') } : { kind: 'other' };
 }
 

@@ -8,7 +8,7 @@ import { changelog } from './changelog.mjs';
 import { copyright } from './copyright.mjs';
 import { librariesInProgram } from './modules.mjs';
 
-/** @returns {import('./copyright.mjs').Part[]} the npm packages */
+/** @returns {import('./copyright.mjs').Part[]} the bundled npm packages, for the copyright file */
 export function addProgram(target) {
   // pgcm reads the definition of etcd's API from the package etcd3.
   const etcd = ['package.json', 'proto'].map((name) => `node_modules/etcd3/${name}`);

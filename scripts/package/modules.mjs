@@ -5,7 +5,7 @@ import { filesBelow, inRepository } from '../lib/checkout.mjs';
 
 const isLicence = /^(licen[cs]e|copying|notice)/i;
 
-/** @returns {import('./copyright.mjs').Part[]} the libraries, which are part of the files in dist/pgcm */
+/** @returns {import('./copyright.mjs').Part[]} the npm packages that are bundled into dist/pgcm */
 export function librariesInProgram() {
   const { packages } = JSON.parse(readFileSync(inRepository('package-lock.json'), 'utf8'));
   return Object.entries(packages)

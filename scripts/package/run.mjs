@@ -11,7 +11,7 @@ const installation = {
 
 /**
  * Runs a program, and waits until it exits.
- * @param environment more variables
+ * @param environment additional environment variables
  * @returns what it printed
  */
 export function run(program, args, environment = {}) {

@@ -1,4 +1,4 @@
-// Programs that the Debian releases do not have in the version that a test needs.
+// Installs Node.js or PostgreSQL from conda-forge, if a test needs a version that Debian does not have.
 import { compiled } from '../lib/checkout.mjs';
 import { Problem } from '../lib/problem.mjs';
 import { say } from '../lib/say.mjs';

@@ -4,7 +4,7 @@ import { dirname, join, relative } from 'node:path';
 import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 /**
- * What each folder of src/ may import, besides itself. The domain imports nothing. Adapters (cluster, etcd, postgres,
+ * What each folder of src/ may import, besides itself. domain/ imports nothing. Adapters (cluster, etcd, postgres,
  * pgbouncer, grpc) implement its interfaces. The programs (node, proxy, switchover) use these interfaces, and cli/
  * connects the parts, so cli/ may import everything.
  */

@@ -1,7 +1,7 @@
-// Runs the jobs of all stages. When the last files of one stage are running, the first files of the next stage begin. So
-// the processors are always busy.
+// Runs the jobs of `npm test` in parallel. A stage, such as the contract tests, begins while the last test files of the
+// previous stage still run. So the processors are always busy.
 
-/** The shares of all jobs that run at the same time add up to this number at most. */
+/** The capacity of the machine. A job waits until its `share` of this capacity is free. */
 export const WHOLE_MACHINE = 12;
 
 /**

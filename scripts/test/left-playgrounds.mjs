@@ -8,7 +8,7 @@ export const sharedPlayground = 't-shared';
 
 /**
  * Removes every playground whose state is in this folder, except the shared one.
- * @returns a complaint for each of them, because a test should remove its playground itself
+ * @returns an error message for each of them, because a test should remove its playground itself
  */
 export function endLeftPlaygrounds(folder, print) {
   // If a test removed its last playground itself, the folder is gone, too.
@@ -29,7 +29,7 @@ export function endLeftPlaygrounds(folder, print) {
 
 /**
  * Removes the shared playground, if it exists.
- * @returns a complaint if that fails
+ * @returns an error message if that fails
  */
 export function endSharedPlayground(folder, print) {
   if (!existsSync(folder) || !readdirSync(folder).includes(sharedPlayground)) return [];

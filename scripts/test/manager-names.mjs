@@ -1,4 +1,4 @@
-// Checks that the tools and terms of a cluster manager are mentioned only in the folder of this cluster manager.
+// Checks that src/ mentions Pacemaker, Patroni and their tools only in their own folders under src/cluster/.
 // Usage: manager-names.mjs [FILE OR FOLDER IN src/]...
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -21,7 +21,7 @@ const managers = [
 /** Names of options and events. Users know them, so they may be used everywhere. */
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
-/** The list of cluster managers, and the declarations of the options and commands with their help texts. */
+/** These files may name any cluster manager, because they list the managers or contain help texts. */
 const allowed = ['src/cluster/registry.ts', 'src/config/options.ts', 'src/cli/commands.ts'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];

@@ -1,6 +1,7 @@
 // Prints the results of a test file for people, like the reporter `spec` of node:test. After each test it also prints
-// the counts for the test runner: the byte 0x1e, which no test prints, and one line of JSON. The results and the counts
-// both go to standard output, because standard output also reaches the test runner from inside a namespace or a chroot.
+// the counts so far as one line of JSON, which the test runner (test-file.mjs) reads. This line begins with the byte
+// 0x1e, which no test prints. The results and the counts both go to standard output, because standard output also
+// reaches the test runner from inside a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
 /** Node reports a test as skipped if its name does not match --test-name-pattern. Such tests are not counted. */

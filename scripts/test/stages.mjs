@@ -1,4 +1,4 @@
-// `npm test`: runs the parts, and prints a summary at the end.
+// `npm test`: runs the parts of the test suite (lint, unit and so on), and prints a summary at the end.
 import { Buffer } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,9 +13,9 @@ import { countLine, countOf, print, total } from './results.mjs';
 import { planTestFiles, removePlaygroundFolder } from './test-files.mjs';
 
 /**
- * The parts that can be named on the command line, in the order in which they run. A part has one or more stages. The
- * summary has a line for each stage. There is no part for the types, because the compiler checks them before any part
- * runs.
+ * The parts that can be named on the command line, in the order in which they run. A part has one or more stages, for
+ * example one for each Debian release. The summary has a line for each stage. Type checking is not listed, because tsc
+ * has already run.
  */
 const parts = {
   lint: () => [{ name: 'lint', plan: lint }],
@@ -39,7 +39,7 @@ const parts = {
         planTestFiles('acceptance', options.pattern ? options : { ...options, except: /^release$/ }),
     },
   ],
-  // The long jobs come first. So at the end, short jobs can use both processors.
+  // The long jobs come first. Otherwise one of them would run alone at the end, with the other processors idle.
   releases: async () => [
     ...(await otherReleases()).map((release) => ({
       name: `package on ${release}`,
@@ -101,8 +101,8 @@ function testStage(kind) {
 }
 
 /**
- * The Node.js of the package, which needs half the time of Node.js 20 for the model. Without micromamba, or without root,
- * it is the Node.js that runs this program.
+ * Returns the path of the Node.js version that pgcm's Debian package includes. It runs the model tests twice as fast as
+ * Node.js 20. Without micromamba or root, returns the Node.js that runs this program.
  */
 async function nodeOfPackage() {
   if (process.getuid() !== 0) return process.execPath;
@@ -195,7 +195,7 @@ export function parseTestArguments(args) {
     pattern: pattern === undefined ? undefined : regularExpression(pattern),
     isQuick: args.length === 0,
     needsMachine,
-    // If there are other tests to begin with, the packages are installed while these tests run.
+    // Unit tests need no Debian packages. So if all unit tests run, the packages are installed at the same time.
     installsFirst: needsMachine && (pattern !== undefined || !wanted.includes('unit')),
     // The other versions of Node.js are stored in the cache of the playground, which belongs to root.
     needsRoot: needsMachine || wanted.includes('node'),

@@ -41,9 +41,9 @@ const playgrounds = `/run/pgcm-test-${process.pid}`;
  * @param {AbortSignal} options.signal
  * @param {string} [options.node] the path of the Node.js that runs the tests. The default is the Node.js that runs this
  * program
- * @param {object} [options.environment] more variables for the tests
+ * @param {object} [options.environment] additional environment variables for the tests
  * @param {string} options.stage the name of the stage, for the output
- * @returns jobs. Each of them returns one result for each file, and more for complaints that belong to no file
+ * @returns jobs. Each job returns one result for each file, and one for errors in removing the shared playground
  */
 export function planTestFiles(kind, options) {
   const { pattern, isQuick, except } = options;
@@ -74,9 +74,9 @@ export function removePlaygroundFolder() {
 }
 
 /**
- * Decides which files run alone, and which at the same time as others. Both groups consist of chains. The files of a
- * chain run one after another. All files that share a playground form one chain. Every other file is a chain of its
- * own.
+ * Decides which files run alone, and which at the same time as others. Each group is a list of chains. A chain is a
+ * list of files that run one after another. All files that share a playground form one chain. Every other file is a
+ * chain of its own.
  */
 export function plan(files) {
   const inChains = (some) => {
@@ -90,7 +90,7 @@ export function plan(files) {
   };
 }
 
-/** All files with the same call use the same playground, one after the other (test/acceptance/cluster.ts). */
+/** Each of these calls stands for one playground, which all test files that contain the call share. */
 const sharedPlaygrounds = ['Cluster.shared(', 'Cluster.sharedWithPacemaker('];
 
 function sharedBy(file) {

@@ -38,8 +38,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     pause: (order, mandate, signal) => ask(signal, (api) => api.pause(order, mandate, signal)),
     resume: (target, timeout, mandate, signal) =>
       ask(signal, (api) => api.resume(target, timeout, mandate, signal)),
-    // The caller has to know if a supervise did not answer, because that supervise may have passed the request to the
-    // cluster manager. So this call is not repeated. The next call goes to another supervise.
+    // migrate() moves the primary. A supervise that did not answer may still have started the move, and the caller has
+    // to know that. So this call is not repeated. The next call goes to another supervise.
     migrate: (target, mandate, timeout, signal) =>
       ask(signal, (api) => api.migrate(target, mandate, timeout, signal), 1),
     unmigrate: (mandate, timeout, signal) => ask(signal, (api) => api.unmigrate(mandate, timeout, signal)),

@@ -12,7 +12,7 @@ export interface MemberStatus {
   readonly api: string;
   /**
    * The role that the cluster manager reports. If the cluster manager does not list the member, this is the role in the
-   * published topology.
+   * published topology: the list of members that `pgcm supervise` writes to etcd.
    */
   readonly role: Member['role'];
   readonly syncState: WalSender['syncState'] | 'unknown';

@@ -42,8 +42,8 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * Only used if every `pgcm supervise` answers for all members. True means that this supervise cannot
-   * answer now, but another one can. So a switchover does not need this one.
+   * In some clusters, `pgcm supervise` runs outside the database hosts, and each supervise serves all members. True
+   * means that this supervise does not work now, but another one does. So a switchover does not need this one.
    */
   readonly isSpare?: true;
 }
@@ -61,7 +61,7 @@ const inEtcd = {
   coordination: 'the reports of the members',
 } as const;
 
-/** The answers of etcd and of the nodes at one time. All findings are derived from these answers. */
+/** A snapshot of what etcd and the nodes report. The checks in findings/ use only this snapshot. */
 export interface Facts {
   readonly nodes: readonly NodeFacts[];
   readonly route: Answer<RouteReading>;
@@ -126,8 +126,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 }
 
 /**
- * Asks each node. If a supervise handles requests for members on other hosts, the result contains these members instead
- * of the supervise. This requires that the supervise reaches the cluster manager.
+ * Asks each `pgcm supervise` for the state of its node. A supervise outside the database hosts serves several members.
+ * If it reaches the cluster manager, the result has one entry for each of these members instead.
  */
 async function askNodes(
   apis: readonly NodeApi[],
@@ -267,7 +267,7 @@ export function primaryNode(facts: Facts): NodeFacts | undefined {
   return facts.nodes.find((node) => node.name === name);
 }
 
-/** The published address of a member. */
+/** The address of a member, as `pgcm supervise` has published it in etcd. */
 export function addressOf(facts: Facts, member: string): string | undefined {
   return valueOf(facts.topology)?.members.find(({ name }) => name === member)?.address;
 }

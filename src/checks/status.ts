@@ -129,7 +129,7 @@ function notesAbout(facts: Facts): ClusterStatus['notes'] {
   ];
 }
 
-/** Whether a switchover has certainly ended: nobody holds the lock, or another switchover holds it. */
+/** Whether a switchover has certainly ended: nobody holds the failover lock, or another switchover holds it. */
 function hasEnded(run: string, { lock }: Facts): boolean {
   if (lock.kind !== 'answer') return false;
   return lock.value === undefined || (lock.value.holder !== undefined && lock.value.holder.id !== run);
@@ -162,8 +162,8 @@ function routeOf(facts: Facts): ClusterStatus['route'] {
 }
 
 /**
- * When the server with this address became the primary. Undefined if the published topology does not show this server
- * as a running primary.
+ * When the server with this address became the primary. Undefined if the list of members in etcd does not show this
+ * server as a running primary.
  */
 function primarySince(facts: Facts, address: string): string | undefined {
   const { primary, members = [] } = valueOf(facts.topology) ?? {};

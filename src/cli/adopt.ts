@@ -49,7 +49,10 @@ export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stder
   }
 };
 
-/** Describes the members for `adopt`. Ignores the record in etcd that names the primary, because it may be lost. */
+/**
+ * Lists the members from their own status reports in etcd. Does not read /pgcm/entitlement, the key that names the
+ * primary: `pgcm adopt` runs when that key is lost or outdated.
+ */
 function nativeMembers(
   config: ConfigOf<'adopt'>,
   store: CoordinationStore,
@@ -68,8 +71,8 @@ function nativeMembers(
 }
 
 /**
- * Reads the control file. After a promotion, PostgreSQL writes the new timeline into this file only at the next
- * checkpoint. So pgcm asks a running primary for its timeline.
+ * Reads the system identifier, timeline and WAL position from the local pg_control. After a promotion, PostgreSQL
+ * writes the new timeline into this file only at the next checkpoint. So pgcm asks a running primary for its timeline.
  */
 async function ownData(
   config: ConfigOf<'adopt'>,

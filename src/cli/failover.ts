@@ -29,7 +29,9 @@ import {
   topologyStore,
 } from './parts.js';
 
-/** During a failover, pgcm also reads each watched key this often, in case a watch no longer reports changes. */
+/**
+ * During a failover, pgcm also reads each watched etcd key at this interval, in case a watch no longer reports changes.
+ */
 const POLL_INTERVAL = 2_000;
 
 export const run: Command<'failover'> = (context) => runFailover(context);

@@ -4,7 +4,7 @@ import { argumentOptions, commandTexts, topics, type Topic } from './commands.js
 
 const WIDTH = 80;
 
-/** @param topic undefined: the list of commands */
+/** @param topic the command to explain. If it is undefined, the help lists all commands. */
 export function help(topic: Topic | undefined): string {
   return topic === undefined ? overview() : commandHelp(topic);
 }

@@ -11,7 +11,7 @@ import { untilAborted } from '../util/deadline.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 
-/** systemd passes the open port as this file descriptor. */
+/** systemd listens on the port, and passes the socket to pgcm as this file descriptor (socket activation). */
 const SOCKET = 3;
 
 /** The service ends after this time without a connection. systemd starts it again when it is needed. */

@@ -25,7 +25,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   });
   const host = await thisHost(config, address);
   const system = new System(signal);
-  // The last step enables this unit.
+  // `pgcm join` enables this systemd unit last. So if the unit is enabled, this host has already joined.
   const last = app ? 'pgcm-renew.timer' : 'pgcm-join.socket';
   if (await system.succeeds('systemctl', ['is-enabled', '--quiet', last])) {
     throw new PgcmError(

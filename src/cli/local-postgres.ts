@@ -34,8 +34,8 @@ export function postgresOptions(
 }
 
 /**
- * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock. Such
- * a lock is only valid in one database, so the connection always uses the database postgres.
+ * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock.
+ * Advisory locks conflict only within one database, so pgcm always connects to the database `postgres`.
  */
 export function replicationOptions(
   config: Parameters<typeof postgresOptions>[0] & Pick<Config, 'replication-user' | 'replication-password'>,
@@ -46,9 +46,9 @@ export function replicationOptions(
 }
 
 /**
- * Reads the data that shows whether an old primary can follow the new primary: the control file of the old primary, and
- * the timeline histories of both servers. pgcm connects to the new primary over TCP, with postgres-user and
- * postgres-port.
+ * Reads the data that shows whether an old primary can become a standby of the new primary: the control file of the old
+ * primary, and the timeline histories of both servers. pgcm connects to the new primary over TCP, with postgres-user
+ * and postgres-port.
  */
 export function evidenceReader(
   config: PostgresConfig,

@@ -48,7 +48,7 @@ interface NativeSurroundings {
   readonly log: Log;
 }
 
-/** Everything that a cluster manager needs to run PostgreSQL on this host. */
+/** Creates everything that pgcm needs, with cluster-manager = "native", to run PostgreSQL on this host. */
 export async function nativeOptions(
   config: NativeConfig,
   etcd: Etcd,

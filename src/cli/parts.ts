@@ -21,7 +21,7 @@ import { ports } from '../setup/places.js';
 import { Certificates, type Pem } from '../util/certificates.js';
 import { runServices, type Service } from '../util/service-group.js';
 
-/** Parts that several commands need. Each function takes the options that it uses. */
+/** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
 
 type EtcdConfig = Pick<Config, Extract<keyof Config, `etcd-${string}`>>;
 
@@ -47,7 +47,7 @@ export function etcdOptions(
   };
 }
 
-/** @param tls only daemons set this, because they reload their certificates */
+/** @param tls set only by daemons, which pass certificates that are reloaded when the files change */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
   log: Log,
@@ -113,8 +113,8 @@ export function bouncersOf(
     | 'pgbouncer-timeout'
   >,
 ): readonly Bouncer[] {
-  // `pgbouncerSockets` never returns undefined here, because loading the configuration has checked that the folders
-  // match the ports.
+  // `pgbouncerSockets` never returns undefined here, because loading the configuration has checked that the lists
+  // pgbouncer-socket-dir and pgbouncer-port fit together.
   const sockets = pgbouncerSockets(config) ?? [];
   return sockets.map(
     ({ dir, port }) =>
@@ -131,7 +131,7 @@ export function bouncersOf(
 
 /**
  * Loads the files that the options `api-tls-*` or `etcd-tls-*` name. Returns undefined if none of these options is set.
- * The result is also a service, which daemons run to reload the files.
+ * A daemon runs the returned object as a background task, which reloads the files.
  */
 export async function certificates<P extends 'api' | 'etcd'>(
   prefix: P,

@@ -1,7 +1,7 @@
 import type { Output } from './context.js';
 
 /**
- * Shows control characters as \uXXXX, which means the same character in JSON and TOML. Otherwise a database user could
+ * Escapes control characters as \uXXXX, which is also valid in JSON and TOML. Without escaping, a database user could
  * put control characters into a statement or an application_name, and change what the operator sees on the terminal.
  * Characters that change the direction of text are also shown in this way. All output of the commands goes through this
  * function.

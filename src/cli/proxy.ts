@@ -38,7 +38,8 @@ import { proxyHttp } from './proxy-http.js';
 import { version } from './version.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
-  // pgcm reads the template first. So if the template is invalid, pgcm ends before it has changed anything.
+  // pgcm reads the template of pgbouncer.ini first. So if the template is invalid, pgcm ends before it has changed
+  // anything.
   const bouncerConfig = await openTemplate(config, signal);
   const etcdTls = await certificates('etcd', config, log);
   const etcd = await openEtcd(config, log, etcdTls);
@@ -106,7 +107,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 };
 
 /**
- * The delay before the proxy chooses an etcd member again, because clients and etcd are busy just after a switchover.
+ * How long the proxy waits before it chooses again which etcd member to connect to. Right after a switchover, clients
+ * and etcd are busy.
  */
 const CALM: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 10_000;
@@ -123,7 +125,7 @@ function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): S
   };
 }
 
-/** Reports an invalid template like an invalid option. */
+/** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
 async function openTemplate(config: ConfigOf<'proxy'>, signal: AbortSignal): Promise<PgBouncerIni> {
   try {
     return await PgBouncerIni.open(

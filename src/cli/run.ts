@@ -18,7 +18,7 @@ export interface Streams {
   readonly stderr: Output;
 }
 
-/** Each command is loaded only when it runs, so that `pgcm --help` does not wait for gRPC. */
+/** Each command is loaded only when it runs, so that `pgcm --help` need not load the gRPC library. */
 export type Commands = { readonly [C in CommandName]: () => Promise<{ readonly run: Command<C> }> };
 
 export const allCommands: Commands = {

@@ -24,7 +24,7 @@ export function requireRoot(command: string): void {
   );
 }
 
-/** @param towards the address of a host in the same network */
+/** @param towards the address of another host. By default, pgcm uses the local address that reaches that host. */
 export async function thisHost(
   config: Pick<Config, 'member-name' | 'member-address'>,
   towards?: string,
@@ -51,7 +51,10 @@ export function showPlan(steps: readonly Step[], stdout: Output): void {
   stdout.write('\nThis was only the plan. Nothing was changed.\n');
 }
 
-/** Creates a token as the system user pgcm, because the join service runs as this user and must read the token. */
+/**
+ * Creates a token for `pgcm join` as the system user pgcm, because the join service runs as this user and must read the
+ * token.
+ */
 export async function newToken(system: System, flags: readonly string[] = []): Promise<string> {
   const pgcm = programFile();
   return system.run(execPath, [pgcm, 'token', '--config-file', places.config, ...flags], { as: 'pgcm' });

@@ -51,8 +51,8 @@ export interface RemoteHttpParts extends Omit<SuperviseHttpParts, 'config' | 'bo
 }
 
 /**
- * The HTTP server of a supervise that handles members on other hosts. This server has no pages that tell whether its
- * host is the primary or a replica.
+ * The HTTP server of `pgcm supervise` when it watches the PostgreSQL servers over the network. It has no local
+ * PostgreSQL, so pages such as /primary and /replica do not exist.
  */
 export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, daemon } = parts;
@@ -80,7 +80,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   return server && { services: [server, history], listening: server.listening };
 }
 
-/** The HTTP server of supervise and the services that it needs. Undefined if http-address is off. */
+/** The HTTP server of `pgcm supervise` and its background tasks. Undefined if http-address is off. */
 export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, bouncers, daemon } = parts;
   const { cluster, publisher, monitor: postgres, replication, janitor, keeper } = daemon;
@@ -140,7 +140,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
   ];
 }
 
-/** All metrics of a supervise that handles members on other hosts. */
+/** All metrics of `pgcm supervise` when it watches the PostgreSQL servers over the network. */
 export function remoteMetricsOf(
   parts: Pick<
     SuperviseMetricsParts,

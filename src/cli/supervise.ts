@@ -88,7 +88,7 @@ interface Opened {
 const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
   [apiTls, etcdTls].filter((one) => one !== undefined);
 
-/** Runs supervise on a Postgres node. src/node/daemon.ts connects the parts. */
+/** Runs `pgcm supervise` on the same host as PostgreSQL. See src/node/daemon.ts. */
 async function besidePostgres(opened: Opened): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;
@@ -126,7 +126,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
   }
 }
 
-/** Runs a supervise that handles members on other hosts. src/node/remote-daemon.ts connects the parts. */
+/** Runs `pgcm supervise` when it watches the PostgreSQL servers over the network. See src/node/remote-daemon.ts. */
 async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;

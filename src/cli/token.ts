@@ -8,8 +8,9 @@ import type { Command } from './context.js';
 import { newToken, requireRoot, thisHost } from './setup.js';
 
 /**
- * Creates a token. If root runs this command, the command runs itself again as the user of the join service. Then it
- * prints the complete `pgcm join` command for the new host.
+ * Creates a token for `pgcm join`. If root runs this command, it creates the token as the system user pgcm, because the
+ * join service runs as this user and must read the token. For root, it also prints the complete `pgcm join` command for
+ * the new host.
  */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;

@@ -40,7 +40,7 @@ export class Addresses {
     return new Map(await Promise.all(found));
   }
 
-  /** Reads outdated addresses again. If that fails, the last known address stays, because clients need it. */
+  /** Reads outdated addresses again. If that fails, the last known address stays in the cache. */
   async refresh(members: readonly string[], signal: AbortSignal): Promise<void> {
     for (const gone of [...this.#answers.keys()].filter((name) => !members.includes(name))) {
       this.#answers.delete(gone);

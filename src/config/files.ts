@@ -48,8 +48,8 @@ export async function useFiles(
 
 /**
  * Whether pgcm reads the password from the file. pgcm does so if only the file is set. If the password is also set
- * directly, the source with the higher rank counts. For example, a file that is given as a flag overrides a password
- * from an environment variable.
+ * directly, flags override environment variables, which override the configuration file. For example, a password file
+ * that is given as a flag overrides a password from an environment variable.
  */
 function winsOver({ values, origins: from }: Draft, file: OptionName, direct: OptionName): boolean {
   return values[direct] === '' || rank(from.get(file)) > rank(from.get(direct));
@@ -100,7 +100,7 @@ export async function readTomlFile(path: string, signal: AbortSignal): Promise<T
   }
 }
 
-/** The parser does not report the lines of keys. A key that is not found here is reported on line 1. */
+/** Finds the line of a key for error messages, because the TOML parser does not report it. Falls back to 1. */
 function lineOf(text: string, key: string): number {
   const starts = [`${key}=`, `"${key}"=`, `'${key}'=`, `[${key}]`, `[[${key}]]`, `${key}.`];
   const at = text.split('\n').findIndex((line) => {

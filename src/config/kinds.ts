@@ -49,7 +49,7 @@ export function size(): Kind<number> {
   );
 }
 
-/** The base of most types. Values are quoted text in TOML, unless `more` changes this. */
+/** Builds an option type whose values are strings in TOML. `more` overrides single properties of this type. */
 function textKind<T>(
   label: string,
   read: (text: string) => Reading<T>,
@@ -88,8 +88,8 @@ export function path(empty: 'allowed' | 'refused'): Kind<string> {
 }
 
 /**
- * A secret that is sent in a header. A short secret is refused, because it could be guessed. An empty text means that
- * there is no secret.
+ * A secret that is sent in a request header, such as api-token. A short secret is refused, because it could be guessed.
+ * An empty text means that there is no secret.
  */
 export function token(shortest: number): Kind<string> {
   const base = secret();
@@ -141,8 +141,8 @@ export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Millisec
   return textKind('DURATION', read, formatDuration, {
     readToml: (value) => {
       if (typeof value === 'string') return read(value);
-      // pgsql-cluster-manager treats a number without a unit as nanoseconds. pgcm refuses such a number, because the
-      // administrator probably meant seconds.
+      // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. pgcm refuses such a
+      // number, because the administrator probably meant seconds.
       if (typeof value === 'number') return wrong(`${value} has no unit, did you mean "${value}s"?`);
       return wrong(`expected a duration between quotes, found ${nature(value)}`);
     },

@@ -78,8 +78,8 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   };
   problems.push(...relations.flatMap(holds));
   warnings.push(...oddities.flatMap(holds), ...withoutEffect(origins));
-  // Read the password files only after `relations` and `oddities` are checked. Those checks are about the options that
-  // the administrator has set, not about the contents of password files.
+  // Read the password files last, because this fills in the password options. The checks above must see only the
+  // options that the administrator has set.
   if (command !== undefined) {
     const found = await useFiles({ values, origins }, command, signal);
     problems.push(...found.problems);
@@ -96,8 +96,8 @@ interface Merged {
 }
 
 /**
- * A later candidate overrides the earlier candidates for the same option. Wrong values are reported even if they are
- * overridden.
+ * Merges the values from the file, the environment and the flags. For each option, the last value wins. Wrong values
+ * are reported even if they are overridden.
  */
 function merge(candidates: readonly Candidate[]): Merged {
   const values: Record<string, unknown> = {};
@@ -123,7 +123,10 @@ function uses(command: CommandName | undefined, name: OptionName): boolean {
   return command === undefined || declaration(name).commands.includes(command);
 }
 
-/** Reports a password and a password file from the same source, because pgcm cannot know which one is meant. */
+/**
+ * Reports a password and a password file from the same source (for example, both as flags), because pgcm cannot know
+ * which one is meant.
+ */
 function bothGiven(
   values: Readonly<Record<string, unknown>>,
   origins: ReadonlyMap<OptionName, Origin>,

@@ -24,9 +24,7 @@ import {
 } from './network-kinds.js';
 import { outputBlocks } from './output-blocks.js';
 
-/**
- * The commands that an option can list under `commands`. show-config is missing here, because it accepts all options.
- */
+/** The commands of pgcm that have options. show-config is missing here, because it accepts all options. */
 export const commandNames = [
   'init',
   'join',
@@ -62,11 +60,11 @@ export interface Option<T, C extends CommandName = CommandName> {
    */
   readonly follows?: string;
   readonly commands: readonly C[];
-  /** The description for administrators. For a timeout, it says what clients notice. */
+  /** The description for administrators. For a timeout, it also describes the effect on database clients. */
   readonly explain: string;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
-  /** The name of a secret option, such as a password. pgcm reads the secret from the first line of this file. */
+  /** Only for options that name a password file: the option that gets the first line of the file as its value. */
   readonly secretFor?: string;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;
@@ -1064,7 +1062,7 @@ export const options = {
       'not count. Clients are paused and wait meanwhile.',
   }),
 
-  // This must be the last option. In a TOML file, all keys after a block belong to the block.
+  // This must be the last option. In a TOML file, all keys after an [[output]] header belong to that block.
   output: option({
     kind: outputBlocks(),
     default: [],

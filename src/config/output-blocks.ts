@@ -14,7 +14,10 @@ function field<T>(kind: Kind<T>, explain: string, fallback?: { readonly value: N
   return { kind, explain, default: fallback };
 }
 
-/** The keys of an `[[output]]`, in the order in which they are shown. */
+/**
+ * The keys of an `[[output]]` block. Such a block makes `pgcm proxy` write the configuration file of another program,
+ * such as HAProxy. `pgcm show-config` prints the keys in this order.
+ */
 export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputSettings[K]> } = {
   name: field(
     matching('NAME', /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, 'a word of letters, digits, dots and dashes'),
@@ -83,7 +86,7 @@ export function outputBlocks(): Kind<readonly OutputSettings[]> {
   };
 }
 
-/** An example `[[output]]` in comments, for a configuration without an `[[output]]`. */
+/** A commented-out example. `pgcm show-config` prints it if the configuration has no `[[output]]` block. */
 export function exampleBlock(): string {
   const lines = fieldNames.map((name) => `# ${name} = ${exampleValues[name]}`);
   return ['# [[output]]', ...lines].join('\n');

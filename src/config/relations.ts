@@ -8,7 +8,7 @@ import type { Config, OptionName } from './options.js';
  */
 interface Relation {
   readonly between: readonly OptionName[];
-  /** If true, show-config does not check this relation. For example, show-config also works without passwords. */
+  /** If true, `pgcm show-config` skips this check. So it works even if a password is missing, for example. */
   readonly onlyToRun?: boolean;
   /** @returns the problem, if there is one */
   check(config: Config): string | undefined;
@@ -234,8 +234,8 @@ export interface PgbouncerSocket {
 }
 
 /**
- * The PgBouncers of this machine. The first folder belongs to the first port, and so on. A single folder or port is
- * used for all PgBouncers.
+ * The PgBouncers of this machine. pgbouncer-socket-dir and pgbouncer-port are paired by position. If a list has only
+ * one value, this value applies to all PgBouncers.
  * @returns undefined if the numbers of folders and ports do not match. A loaded configuration never has this problem.
  */
 export function pgbouncerSockets(

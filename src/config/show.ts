@@ -12,8 +12,8 @@ const COMMENT_WIDTH = 98;
  * - passwords, because their value is not shown;
  * - config-file;
  * - obsolete options that are not set;
- * - options that are not set and take the value of another option. If you change the other option in this file, these
- *   options change, too.
+ * - unset options that default to another option, such as promote-timeout. So they still follow that option if you edit
+ *   the file.
  */
 export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins'>): string {
   return optionNames

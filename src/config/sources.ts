@@ -59,7 +59,9 @@ export function fromFlags(flags: Flags, command: CommandName | undefined): Sourc
   return { candidates, problems, warnings };
 }
 
-/** Reads the PGCM_ variables. An empty variable counts as not set, as in pgsql-cluster-manager. */
+/**
+ * Reads the PGCM_ variables. An empty variable counts as not set, as in pgsql-cluster-manager, the predecessor of pgcm.
+ */
 export function fromEnvironment(env: Environment): Source {
   const candidates = flagNames.flatMap((name): Candidate[] => {
     const where = variableName(name);

@@ -3,7 +3,7 @@ import type { RouteView } from './route-view.js';
 
 /** Which databases in PgBouncer's configuration file point to the primary. */
 export interface Leads {
-  /** The databases that lead to the primary, each with the host as it is written in the file. */
+  /** The databases that point to the primary, each with the host as it is written in the file. */
   readonly databases: ReadonlyMap<string, string>;
   /**
    * The host of the entry `*`, if this host is the primary. PgBouncer uses `*` for databases without their own entry.
@@ -26,9 +26,9 @@ export interface BouncerConfig {
   readonly name: string;
 
   /**
-   * The databases that lead to the primary. A pause must include them. `all`: the entry `*` leads to the primary, or
-   * pgcm does not know the entries of the file. A read-only database may also lead to the primary, for example while no
-   * standby is healthy. Then a pause must include this database, too.
+   * The databases that a switchover must pause, because they point to the primary. This includes a read-only database
+   * that points to the primary, for example while no standby is healthy. The value is `all` if the entry `*` points to
+   * the primary, or if pgcm does not know the entries of the file.
    */
   readonly follows: PauseScope;
 

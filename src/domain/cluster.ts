@@ -5,7 +5,7 @@ import type { ManagerInspection, PostgresInspection } from './inspection.js';
 import type { Probe } from './node-api.js';
 import type { Milliseconds } from './time.js';
 
-/** What a member of the cluster does, according to the cluster manager. */
+/** The role of a member, according to the cluster manager (the program that chooses the primary). */
 export type Role = 'primary' | 'standby' | 'stopped' | 'unknown';
 
 /**
@@ -20,7 +20,7 @@ export interface Member {
   readonly syncState: SyncState;
   /** The cluster manager reaches the member. */
   readonly online: boolean;
-  /** The member has to be fenced. Until then, nobody knows what runs on it. */
+  /** The cluster manager has not fenced this failed member yet, so PostgreSQL may still run there. */
   readonly unclean: boolean;
   /** Bytes of WAL that a standby has not received yet. Undefined: the cluster manager does not know the number. */
   readonly lag?: number | undefined;
@@ -39,8 +39,8 @@ export interface Topology {
   readonly primary: PrimaryFinding;
   readonly members: readonly Member[];
   /**
-   * Identifies the data of the primary. Undefined: the cluster manager does not report these two values. Then
-   * `pgcm supervise` asks the PostgreSQL on its host.
+   * Identifies the data of the primary. If the cluster manager does not report these two values, `pgcm supervise` reads
+   * them from the local PostgreSQL.
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
   /**
@@ -70,7 +70,7 @@ export interface ClusterView {
   readonly addresses: ReadonlyMap<string, Address | PgcmError>;
 }
 
-/** An attempt to get a view. A failed attempt is an error, never an empty view. */
+/** An attempt to read a ClusterView. A failed attempt is an error, never an empty view. */
 export type ViewAttempt = {
   /** When the attempt began, on the monotonic clock. The view may not show later changes. */
   readonly began: Milliseconds;
@@ -87,11 +87,11 @@ export type ViewAttempt = {
 export type ClusterHint =
   /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
   | 'promotion-expected'
-  /** The primary is about to move. pgcm needs no view during the move, because PostgreSQL and etcd show the result. */
+  /** The primary is about to move. Polls can wait, because pgcm learns the result from PostgreSQL and etcd. */
   | 'move-expected'
-  /** Something changed on this host. Clients wait until a view shows the change. */
+  /** Clients wait until pgcm has read a new ClusterView and published the primary's address. */
   | 'clients-wait'
-  /** The change is published. No client waits for a view any more. */
+  /** The change is published in etcd, so fast polling is no longer needed. */
   | 'published'
   /** A view could not be published. The next attempt needs a new view. */
   | 'publishing-failed'
@@ -141,7 +141,7 @@ export interface ClusterManager {
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
 
-  /** The ids of the switchovers whose request has to be withdrawn. */
+  /** The ids of the switchovers whose request is still stored in the cluster manager. See `cancelSwitchover`. */
   leftovers(signal: AbortSignal): Promise<readonly string[]>;
 
   /**
@@ -165,7 +165,7 @@ export interface ClusterManager {
 
 /** A cluster manager that runs in this process. It restarts an old primary as a standby automatically. */
 export interface BuiltInManager {
-  /** Runs PostgreSQL on this host until the signal is aborted. PostgreSQL is not stopped then. */
+  /** Runs PostgreSQL on this host until the signal is aborted. PostgreSQL keeps running after that. */
   readonly service: { readonly name: string; run(signal: AbortSignal): Promise<void> };
 
   /** Calls the listener each time this manager has promoted PostgreSQL. Clients are waiting at that moment. */
@@ -176,8 +176,8 @@ export interface BuiltInManager {
 }
 
 /**
- * The members on other hosts. `pgcm supervise` does not have to run there. Wherever it runs, it handles requests for
- * all members.
+ * The members on other hosts. These hosts do not need `pgcm supervise`, because each `pgcm supervise` handles requests
+ * for all members.
  */
 export interface RemoteMembers {
   /** The members that are known now. */

@@ -11,7 +11,7 @@ export interface ListedMember {
   /** Where clients and other members reach PostgreSQL. */
   readonly address: Address;
   readonly port: number;
-  /** The failover API of this member, as HOST:PORT. */
+  /** The HOST:PORT of the gRPC API of `pgcm supervise` on this member. */
   readonly api: string;
 }
 
@@ -33,11 +33,12 @@ export interface MemberReport {
   readonly position: bigint;
   /**
    * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
-   * is the sequence number of the last such question. 0: none.
+   * is the sequence number of the last such liveness check. 0: none.
    */
   readonly asks: number;
   /**
-   * The highest sequence number (see `asks`) that this primary has answered. 0: none, or this member is not a primary.
+   * The number of the last liveness check (see `asks`) that this primary has answered. 0: none, or this member is not a
+   * primary.
    */
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
@@ -61,7 +62,7 @@ export interface Coordination {
   readonly maintenance: boolean;
 }
 
-/** What the members of a cluster tell each other through etcd, apart from the record of who may be promoted. */
+/** Stores the member list, the members' reports, the switchover requests and the maintenance flag in etcd. */
 export interface CoordinationStore {
   /** A linearizable read. @throws PgcmError `unavailable`, `timed-out`, `aborted` */
   read(signal: AbortSignal): Promise<Coordination>;

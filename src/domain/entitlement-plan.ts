@@ -1,7 +1,7 @@
 import type { Entitlement } from './entitlement.js';
 import { barrierAround, listOf } from './synchronous-names.js';
 
-/** Everything that decides which members may be promoted next. A member that may be promoted is called entitled. */
+/** The input of `planFor`. A member is called entitled if it may be promoted after a failure of the primary. */
 export interface Situation {
   /** The primary's own name. */
   readonly self: string;
@@ -19,8 +19,8 @@ export interface Situation {
 }
 
 /**
- * The next change to the list of members that may be promoted. "The record" is the record of these members in etcd.
- * "The setting" is synchronous_standby_names.
+ * The next change to the list of members that may be promoted. "The record" is this list in etcd. "The setting" is
+ * synchronous_standby_names. The order of the steps ensures that each listed member has every acknowledged commit.
  *
  *     keep    nothing to change
  *     shrink  remove standbys: change the record first, then the setting

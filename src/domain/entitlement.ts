@@ -3,8 +3,8 @@ import type { Revision } from './route.js';
 import type { Milliseconds } from './time.js';
 
 /**
- * The record of the members that may be promoted. These members are called entitled. Each entitled member has every
- * acknowledged commit. This must stay true after every write of this record, and after every change of
+ * The record in etcd that lists the members that may be promoted. These members are called entitled. Each entitled
+ * member has every acknowledged commit. This must stay true after every write of this record, and after every change of
  * synchronous_standby_names.
  */
 export interface Entitlement {
@@ -12,14 +12,14 @@ export interface Entitlement {
   readonly system: string;
   /** Increases with every write, so that two records are never equal. */
   readonly counter: number;
-  /** The last confirmed primary, and its timeline. */
+  /** The last member that completed a promotion, and its timeline. */
   readonly primary: string;
   readonly timeline: number;
   /** The member that is being promoted, and its new timeline. Undefined: no member is being promoted. */
   readonly claim: Claim | undefined;
   /** The entitled members including the primary, each with the WAL position at which it was added. */
   readonly entitled: ReadonlyMap<string, bigint>;
-  /** The highest timeline that was ever reserved. No timeline is used twice. */
+  /** The highest timeline that any member has reserved for its promotion. No timeline is used twice. */
   readonly highest: number;
 }
 
@@ -29,8 +29,9 @@ export interface Claim {
 }
 
 /**
- * Before its promotion, a member writes a claim to the record. It then has this long to confirm the promotion.
- * Meanwhile, other members avoid changing the record, because a change could make the promotion fail.
+ * A member announces its promotion by writing `claim` to the record. It then has this long to finish the promotion and
+ * record itself as `primary`. Meanwhile, other members avoid changing the record, because a change could make the
+ * promotion fail.
  */
 export const CLAIM_VALID: Milliseconds = 2_000;
 
@@ -38,8 +39,8 @@ export const CLAIM_VALID: Milliseconds = 2_000;
 export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
- * Identifies the newest record that a member has seen. supervise stores these values in agent-state-dir, because a copy
- * or a rewind replaces the data directory.
+ * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in agent-state-dir. In the
+ * data directory, pg_basebackup or pg_rewind would overwrite them.
  */
 export interface SeenRecord {
   readonly system: string;
@@ -49,8 +50,8 @@ export interface SeenRecord {
 }
 
 /**
- * Returns why a record cannot be trusted, or undefined if it can. The record may be older than one that this node has
- * seen, or it may belong to another cluster.
+ * Returns why a record cannot be trusted, or undefined if it can. The record may belong to another cluster. It may also
+ * be older than one that this node has seen, for example after etcd was restored from a backup.
  */
 export function whyOlder(
   { system, counter, highest }: Entitlement,
@@ -81,7 +82,8 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 
 /**
  * The result of a write. `in-doubt`: etcd may have applied the write, or may still apply it later. So a read that does
- * not show the write proves nothing. After the next successful write, etcd can no longer apply the earlier write.
+ * not show the write proves nothing. The next successful write changes the revision. After that, etcd would refuse the
+ * delayed write.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -107,7 +109,10 @@ export interface EntitlementStore {
     request?: string,
   ): Promise<EntitlementOutcome>;
 
-  /** Like `write`. Also deletes the published topology, which may describe data that the new primary lacks. */
+  /**
+   * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the published
+   * topology (the state of all members), which may describe data that the new primary lacks.
+   */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }
 

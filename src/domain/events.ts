@@ -1,7 +1,7 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. Some events are
- * named after one particular cluster manager. `managerLog` replaces that part with the name of the cluster manager in
- * use.
+ * The names of all events in the log. They must not change, because administrators filter logs by them. Some names
+ * below contain the name of a cluster manager. `managerLog` replaces that part with the cluster manager in use, as in
+ * `native.error`.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

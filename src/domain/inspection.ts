@@ -1,7 +1,10 @@
 import type { Topology } from './cluster.js';
 import type { Milliseconds } from './time.js';
 
-/** What the failover API reports about one node. An inspection changes nothing on the node. */
+/**
+ * What `pgcm supervise` reports about its node, for example before a switchover. An inspection changes nothing on the
+ * node.
+ */
 
 /** A walsender of the primary, from pg_stat_replication. */
 export interface WalSender {
@@ -47,8 +50,8 @@ export interface PostgresInspection {
   /** The oldest first. */
   readonly transactions: readonly OpenTransaction[];
   /**
-   * Why pgcm cannot log in to this PostgreSQL. If this reason is set, `transactions` is empty, and pgcm makes no
-   * checkpoint.
+   * Why pgcm cannot log in to this PostgreSQL. If this reason is set, `transactions` is empty, and a switchover skips
+   * its CHECKPOINT.
    */
   readonly withoutRole?: string | undefined;
   /** About how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */
@@ -60,7 +63,7 @@ export interface PostgresInspection {
  * switchover.
  */
 export interface Obstacle {
-  /** A fixed word for programs, such as `maintenance`. */
+  /** A stable identifier for scripts, such as `maintenance`. */
   readonly kind: string;
   /** What was found, in the terms of the cluster manager. */
   readonly text: string;

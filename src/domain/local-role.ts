@@ -10,8 +10,8 @@ export type LocalRole =
       /** The timeline that a primary writes. 0 for a standby. */
       readonly timeline: number;
       /**
-       * For a primary: how far it has flushed WAL. For a standby: how far it has received WAL, or how far it has
-       * replayed WAL if that is further.
+       * For a primary: how far it has flushed WAL. For a standby: the received or the replayed WAL position, whichever
+       * is higher.
        */
       readonly position: bigint;
       /** Whether this PostgreSQL is a standby that receives WAL. */

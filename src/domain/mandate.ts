@@ -1,22 +1,23 @@
 import type { Revision } from './route.js';
 
 /**
- * A mandate is part of a request. It names the switchover that sent the request, and the revision of its failover lock.
- * The receiver of the request first checks whether the switchover still holds this lock. Without this check, a
- * switchover that was frozen and has lost its lock could disturb the next switchover.
+ * Only the switchover that holds the failover lock in etcd may change the cluster. So its requests to `pgcm supervise`
+ * carry a mandate: the id of the switchover and the etcd revision of its lock. The receiver of the request first checks
+ * whether the switchover still holds this lock. Without this check, a switchover that was frozen and has lost its lock
+ * could disturb the next switchover.
  */
 export interface Mandate {
   /** The id of the switchover, a UUID. pgcm may also use this id in names that it creates in the cluster manager. */
   readonly switchover: string;
-  /** The create revision of the lock's key. */
+  /** The etcd revision at which the lock's key was created. */
   readonly lockRevision: Revision;
   /** The switchover was started with --no-rejoin: `pgcm supervise` must not start the old primary as a standby. */
   readonly noRejoin?: true;
 }
 
 /**
- * The sender of a request. `unnamed-run`: a failover of pgsql-cluster-manager, which holds the lock but sends no
- * mandate. Undefined: anybody else.
+ * The sender of a request. `unnamed-run`: a failover of pgsql-cluster-manager (the predecessor of pgcm), which holds
+ * the lock but sends no mandate. Undefined: anybody else.
  */
 export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 
@@ -24,7 +25,7 @@ export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 export interface MandateCheck {
   /**
    * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if a failover of
-   * pgsql-cluster-manager holds the lock. Accepts undefined if no switchover of pgcm holds the lock.
+   * pgsql-cluster-manager holds the lock. Accepts any other sender if no switchover of pgcm holds the lock.
    * @throws PgcmError `lock-lost` with the host of the present holder, `unavailable`, `timed-out`
    */
   verify(whom: OnBehalfOf, signal: AbortSignal): Promise<void>;

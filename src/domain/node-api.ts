@@ -6,7 +6,7 @@ import type { Mandate } from './mandate.js';
 import type { Milliseconds } from './time.js';
 
 export interface PartHealth {
-  /** The name of the cluster manager, or pgbouncer, postgres, etcd. */
+  /** The checked component: `pgbouncer`, `postgres`, `etcd`, or the name of the cluster manager. */
   readonly part: string;
   readonly healthy: boolean;
   /** What is wrong. Empty if healthy. */
@@ -60,7 +60,7 @@ export type RejoinOutcome =
   /** The old primary did not become a standby: its data may have diverged, or it still runs as a primary. */
   | { readonly kind: 'refused'; readonly why: string; readonly commands: readonly string[] };
 
-/** The failover API of a Postgres node, as supervise implements it. */
+/** The failover API, which `pgcm supervise` serves. A `mandate` identifies the switchover that makes the call. */
 export interface NodeService {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
@@ -68,8 +68,8 @@ export interface NodeService {
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
-   * Lets the clients continue. With a target, first waits until PgBouncer leads to that address. Fails with `refused`
-   * if PgBouncer does not lead there within `timeout`.
+   * Lets the clients continue. With a target, first waits until PgBouncer points to that address. Fails with `refused`
+   * if this takes longer than `timeout`.
    */
   resume(
     target: Address | undefined,
@@ -98,7 +98,7 @@ export interface NodeService {
 
 /**
  * The failover API of a node, as its clients use it. A call ends when its signal is aborted, or after `timeout`. If the
- * node runs pgsql-cluster-manager, all calls that exist only in pgcm fail with `unsupported`.
+ * node runs pgsql-cluster-manager (the predecessor of pgcm), all calls that exist only in pgcm fail with `unsupported`.
  */
 export interface NodeApi {
   /** host:port, for messages. */

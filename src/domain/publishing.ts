@@ -6,8 +6,8 @@ import type { PublishedTopology } from './switchover.js';
  * replace `published`.
  *
  * System identifiers begin with the time of initdb, so a larger system identifier belongs to a newer cluster. A
- * timeline has only one primary. So while the published primary is up, pgcm refuses a topology that names a different
- * working primary for the same timeline.
+ * timeline has only one primary. So `next` is also refused if the two topologies have the same timeline but different
+ * primaries, and both show their primary as up.
  */
 export function refusalToPublish(
   next: PublishedTopology,

@@ -13,7 +13,7 @@ export interface StandbyHealth {
 export type ReplicaHealth = ReadonlyMap<string, StandbyHealth>;
 
 /**
- * A standby is silent if it is up, but the topology does not show that it replicates. After a switchover, standbys are
+ * A standby is silent if it is up, but its lag and sync state are unknown. After a switchover, standbys are
  * silent for some seconds, until they follow the new primary. So a healthy standby stays healthy for this long after it
  * became silent.
  */

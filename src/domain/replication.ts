@@ -1,6 +1,6 @@
 /**
- * How the replication manager uses the local PostgreSQL. The replication manager decides which standbys must confirm a
- * commit, and which members may be promoted.
+ * The interfaces through which the replication manager uses the local PostgreSQL. The replication manager is the part
+ * of `pgcm supervise` that decides which standbys must confirm a commit, and which members may be promoted.
  */
 
 export interface PrimaryIdentity {
@@ -66,16 +66,16 @@ export interface ReplicationLook {
 
 /**
  * A session in the local PostgreSQL. While PostgreSQL runs, pgcm changes synchronous_standby_names only in a session
- * that has the lock (see `lock`). Close the session after every error. Errors: `unavailable`, `timed-out`, `aborted`,
- * `refused`.
+ * that holds an advisory lock (see `lock`). Close the session after every error. Errors: `unavailable`, `timed-out`,
+ * `aborted`, `refused`.
  */
 export interface ReplicationSession {
   readonly identity: PrimaryIdentity;
   /** PostgreSQL or another replication manager has ended the session. */
   readonly ended: boolean;
   /**
-   * Takes the lock for synchronous_standby_names. If another session still has this lock after two seconds, pgcm
-   * terminates that session.
+   * Takes the advisory lock that protects synchronous_standby_names. If another session still has this lock after two
+   * seconds, pgcm terminates that session.
    */
   lock(signal: AbortSignal): Promise<void>;
   look(signal: AbortSignal): Promise<ReplicationLook>;
@@ -87,8 +87,8 @@ export interface ReplicationSession {
   /** Which of these backends are waiting for synchronous replication. */
   waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>>;
   /**
-   * Writes and flushes a WAL record without waiting for standbys. Each standby that receives this record sends a new
-   * report.
+   * Writes and flushes a WAL record without waiting for standbys. This makes each streaming standby report its WAL
+   * position again.
    */
   writeRecord(signal: AbortSignal): Promise<void>;
   /** Terminates a walsender. @returns whether the walsender still existed */

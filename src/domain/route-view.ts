@@ -3,7 +3,7 @@ import { PgcmError } from './errors.js';
 import type { ReplicaHealth } from './replica-health.js';
 import type { PublishedMember, PublishedTopology } from './switchover.js';
 
-/** A member of the cluster, as a template can use it. Its name and address are safe in any configuration file. */
+/** A cluster member, as shown to configuration templates. Its name and address are safe in any configuration file. */
 export interface ViewedMember {
   readonly name: string;
   readonly address: Address;
@@ -17,7 +17,7 @@ export interface ViewedMember {
 
 /** All values that templates can use. */
 export interface RouteView {
-  /** The primary. This is always the address that is published in etcd, even if the topology shows another primary. */
+  /** The address of the primary, from its own key in etcd. This key wins if the member list shows another primary. */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
   readonly standbys: readonly ViewedMember[];
@@ -25,7 +25,7 @@ export interface RouteView {
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except those in `refused`. */
   readonly members: readonly ViewedMember[];
-  /** Undefined if there is no topology. */
+  /** Undefined if etcd has no topology (the published state of all members). */
   readonly cluster:
     | {
         readonly systemIdentifier: string;

@@ -18,8 +18,7 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. `start` refuses this data.
- *   `isIntact` means that a `rewind` was refused before it changed anything. So the data may contain changes that no
- *   other member has.
+ *   `isIntact`: `rewind` was refused before it changed anything. The data may hold changes that no other member has.
  * - `stopped`: there is data, and no process uses it. `isNew`: `create` has created this data, and it was never used.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if `start` has started this

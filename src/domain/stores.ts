@@ -50,9 +50,8 @@ export interface RouteStore {
    * state after a newer state, unless etcd was restored from a backup. Problems with etcd are logged. They do not end
    * `follow`.
    *
-   * @param written for callers that publish: the revision of their last write. etcd may be restored from a backup that
-   * lacks this write. With this revision, `follow` notices the restore, even if the watch has not reported the write
-   * yet.
+   * @param written for callers that publish: the revision of their last write. With this revision, `follow` notices if
+   * etcd is restored from a backup that lacks this write, even if the watch never reported the write.
    */
   follow(
     onReading: (reading: RouteReading) => void,
@@ -76,7 +75,10 @@ export interface LockHolder {
   readonly since: string;
 }
 
-/** Only one switchover at a time can hold this lock. A failover of pgsql-cluster-manager uses the same lock. */
+/**
+ * Only one switchover at a time can hold this lock. A failover of pgsql-cluster-manager (the predecessor of pgcm) uses
+ * the same lock.
+ */
 export interface FailoverLock {
   /**
    * Waits until this switchover gets the lock, or until the signal is aborted.
@@ -86,7 +88,7 @@ export interface FailoverLock {
 }
 
 export interface HeldLock {
-  /** The create revision of the lock's key. A later holder has a larger revision. */
+  /** The etcd revision at which the lock's key was created. A later holder has a larger revision. */
   readonly revision: Revision;
   /**
    * This signal is aborted with a `lock-lost` error before somebody else can get the lock. Read this property again
@@ -110,8 +112,8 @@ export interface LockView {
   /** Who holds the lock now. A linearizable read. */
   owner(signal: AbortSignal): Promise<FoundLock | undefined>;
   /**
-   * Deletes the lock if its holder is dead. To find that out, this call observes the lease for half of its time to
-   * live. For a lock of pgcm, this takes 5 s. A living holder renews its lease in this time.
+   * Deletes the lock if its holder is dead. To find that out, this call observes the lock's etcd lease for half of its
+   * TTL. For a lock of pgcm, this takes 5 s. A living holder renews its lease in this time.
    * @returns `alive` if the lease was renewed, so that the lock stays
    * @throws PgcmError if the signal was aborted before the result was known
    */
@@ -216,7 +218,7 @@ export type TopologyOutcome =
   /** A newer topology is published. Nothing was written. */
   | { readonly kind: 'refused'; readonly why: string };
 
-/** The reports that were added to the history since the last call. */
+/** The switchover reports that were added to the history since the last call. */
 export interface HistoryNews {
   /** Oldest first. */
   readonly reports: readonly SwitchoverReport[];

@@ -12,13 +12,13 @@ import type { Milliseconds } from './time.js';
  * published address of the primary.
  *
  *     pause    make clients wait, and confirm that they wait
- *     release  let clients continue when PgBouncer uses the route of revision `release`, or a later route
+ *     release  let clients continue when PgBouncer uses a route whose etcd revision is at least `release`
  *     abort    let clients continue without waiting for a new route
  */
 export interface PauseRequest {
   readonly id: string;
   readonly phase: 'pause' | 'release' | 'abort';
-  /** Only with phase `release`. */
+  /** The etcd revision of the route to the new primary. Only set in phase `release`. */
   readonly release: Revision | undefined;
   /**
    * If set, clients continue as soon as PgBouncer uses a route of this revision or later. If undefined, clients wait
@@ -43,7 +43,7 @@ export type ProxyHold = { readonly kind: 'none' } | { readonly kind: 'held' | 'o
 
 /** The state that a proxy publishes. */
 export interface ProxyState {
-  /** proxy-id. Stays the same after a restart. */
+  /** The option proxy-id. Stays the same after a restart. */
   readonly id: string;
   readonly host: string;
   /** Changes with every start. */
@@ -71,14 +71,14 @@ export interface SeenProxy {
   readonly since: string;
 }
 
-/** Something that the checks found. */
+/** A problem or notice from the checks that run before a switchover. */
 export interface Finding {
   /**
    * forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice:
    * for information.
    */
   readonly weight: 'forbids' | 'overridable' | 'notice';
-  /** A fixed word for programs, such as `no-quorum`. */
+  /** A stable identifier for scripts, such as `no-quorum`. */
   readonly kind: string;
   /** The host, proxy or member concerned. Empty for the whole cluster. */
   readonly subject: string;
@@ -134,7 +134,7 @@ export interface SwitchoverReport {
   readonly longestWait: Milliseconds | undefined;
 }
 
-/** The cluster, as supervise publishes it. */
+/** The state of all members, as `pgcm supervise` publishes it in etcd. */
 export interface PublishedTopology {
   readonly systemIdentifier: string;
   readonly timeline: number;

@@ -1,8 +1,9 @@
 /**
  * The values of synchronous_standby_names. With FIRST n (names), a commit waits until n connected standbys from the
  * list have confirmed it. If n is larger than the number of possible standbys, every commit waits until the value is
- * changed. Such a value is called a barrier. See docs/decisions/0014. A standby "follows" the value that its walsender
- * uses now. After a change of the setting, each walsender needs a moment to read the new value.
+ * changed. Such a value is called a barrier. pgcm uses it to hold back commits while it changes who may be promoted
+ * (see docs/decisions/0014). After a change of the setting, each walsender still uses ("follows") the old value for a
+ * moment.
  */
 
 /** No standby has this name. */
@@ -15,8 +16,8 @@ const NEVER_REACHED = 1_000;
 export const MOST_STANDBYS = 8;
 
 /**
- * A barrier begins with this many unused names. So a standby's place in a barrier (its sync_priority) is always a
- * larger number than in a normal list. This number shows whether the walsender already uses the barrier.
+ * A barrier begins with this many unused names. So a standby's sync_priority is above 8 in a barrier, and at most 8 in
+ * a normal list. This shows in pg_stat_replication whether a walsender already uses the barrier.
  */
 const PLACES_BEFORE = MOST_STANDBYS;
 

@@ -115,7 +115,9 @@ export class EtcdAdmin {
     await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);
   }
 
-  /** Makes the call. Ignores an error that contains the text `done`, which means that nothing is left to do. */
+  /**
+   * Makes the call. An error counts as success if its message contains the argument `done`, such as "already exists".
+   */
   async #unless(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
     try {
       await this.#etcd.call(call, signal);

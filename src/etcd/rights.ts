@@ -8,7 +8,7 @@ export type Place = 'route' | 'lock' | keyof typeof keys;
 export type Right = 'read' | 'write' | 'readwrite';
 export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
 
-/** The rights in etcd that each command needs. Each role gets exactly these rights. */
+/** The rights in etcd that each command needs. The etcd role for a command gets exactly these rights. */
 export const etcdRights = {
   supervise: { readwrite: ['route', 'topology', 'entitlement', 'coordination'], read: ['lock', 'history'] },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },

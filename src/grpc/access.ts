@@ -18,9 +18,9 @@ export interface ApiAccess {
 /** Only clients with a certificate of the CA can connect. The name in the certificate decides what they may do. */
 export interface ServerTls {
   readonly certificates: Certificates;
-  /** Names that may do everything. `*`: every certificate of the CA. */
+  /** Certificate names that may make every call. `*`: every certificate that the CA has signed. */
   readonly operators: readonly string[];
-  /** Names that may only read the state of the cluster. */
+  /** Certificate names that may only read the state of the cluster. */
   readonly readers: readonly string[];
 }
 

@@ -55,7 +55,7 @@ export interface ClientIdentity {
 }
 
 /**
- * A client for the failover API of a node. The node may run pgsql-cluster-manager instead of pgcm.
+ * A client for the failover API of a node. The node may run pgcm or its predecessor pgsql-cluster-manager.
  * @param endpoint host:port or unix:/path
  */
 export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): NodeApi {
@@ -74,7 +74,7 @@ export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): 
 interface Callee {
   readonly endpoint: string;
   readonly token: string | undefined;
-  /** A member on another host. Undefined: the host of the endpoint. */
+  /** The cluster member that the calls are about. Undefined: the member on the endpoint's own host. */
   readonly member: string | undefined;
 }
 

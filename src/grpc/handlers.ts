@@ -31,8 +31,8 @@ import { toServiceError } from './status.js';
 const DEFAULT_RESUME_TIMEOUT = 5_000;
 
 /**
- * The default timeout, in ms, for a rejoin request that does not contain a timeout. A rejoin takes longer, because
- * PostgreSQL has to start.
+ * The default timeout, in ms, for a rejoin request that does not contain a timeout. It is long, because a rejoin
+ * restarts the old primary as a standby.
  */
 const DEFAULT_REJOIN_TIMEOUT = 60_000;
 
@@ -50,7 +50,7 @@ export interface CallHost {
   readonly log: Log;
   /** @throws PgcmError if the caller may not use the API */
   readonly admit: (call: Call) => Caller;
-  /** Called when an admitted call begins. @returns a function to call at its end */
+  /** Called when an authenticated call begins. @returns a function to call at its end */
   readonly begin: (call: Call) => () => void;
 }
 
@@ -75,7 +75,7 @@ type Unary = <S extends z.ZodType>(
   handle: Handle<S>,
 ) => grpc.handleUnaryCall<unknown, object>;
 
-/** Only operators may make these calls. The log shows who made each successful call. */
+/** Wraps a call that changes something: refuses read-only callers, and logs who made each successful call. */
 function changing<S extends z.ZodType>(rpc: string, log: Log, handle: Handle<S>): Handle<S> {
   return async (request, signal, call, caller) => {
     requireOperator(caller, rpc);
@@ -108,8 +108,8 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
-      // Only operators may send a probe. A probe uses up a transaction id on a primary. On a standby, it makes `pgcm
-      // supervise` check more often whether PostgreSQL was promoted.
+      // Read-only callers may not send a probe, because it has side effects. It uses up a transaction id on a primary.
+      // On a standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
       requireOperator(caller, 'probe');
       const { inRecovery, timeline, takesWrites } = await serviceWith(node, 'probe', call).probe(
         wait_ms,

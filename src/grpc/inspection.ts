@@ -39,7 +39,7 @@ function optional<T extends z.ZodType>(message: T): z.ZodType<z.output<T> | unde
   });
 }
 
-/** The weight of an obstacle. An empty text means that the obstacle forbids a switchover. */
+/** The severity of a problem in the cluster manager. An empty text means that the problem forbids a switchover. */
 const weight = z.codec(z.enum(['', 'overridable', 'notice']), z.enum(['overridable', 'notice']).optional(), {
   decode: (sent) => (sent === '' ? undefined : sent),
   encode: (value) => value ?? '',

@@ -66,7 +66,8 @@ export const rejoinRequest = z.object({
 });
 
 /**
- * `wait_ms`: how long the server waits for a promotion. The limit is 10 s, because the client may die during the wait.
+ * `wait_ms`: how long the server waits for a promotion. The limit is 10 s, so that the server does not wait long on
+ * behalf of a dead client.
  */
 export const probeRequest = z.object({ wait_ms: z.number().int().min(0).max(10_000) });
 

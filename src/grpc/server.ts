@@ -127,7 +127,7 @@ class Connections {
   }
 
   /**
-   * Called when an admitted call begins.
+   * Called when an authenticated call begins.
    * @param peer the address and port of the caller
    * @returns a function to call when the call has ended
    */

@@ -3,8 +3,9 @@ import { describeError, PgcmError, type ErrorCode } from '../domain/errors.js';
 import { tidyGrpcError } from '../util/grpc-error.js';
 
 /**
- * The gRPC status for each of our errors. Clients of pgsql-cluster-manager handle only two of these statuses:
- * DEADLINE_EXCEEDED from pause, and NOT_FOUND from migrate. Our own clients read the exact error code from a trailer.
+ * The gRPC status for each of our errors. Clients of pgsql-cluster-manager (the predecessor of pgcm) handle only two of
+ * these statuses: DEADLINE_EXCEEDED from pause, and NOT_FOUND from migrate. Our own clients read the exact error code
+ * from the response metadata (CODE_TRAILER).
  */
 const toStatus: Readonly<Record<ErrorCode, grpc.status>> = {
   usage: grpc.status.INVALID_ARGUMENT,
@@ -36,8 +37,8 @@ export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
   const metadata = new grpc.Metadata();
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
-  // The message is shortened, because it is sent as a header. If the cut leaves half of a surrogate pair, this half
-  // is replaced. Otherwise grpc-js would throw an exception that nobody can catch.
+  // The message is shortened, because it is sent as a header. The cut may split a UTF-16 character, so replace any half
+  // character. Otherwise grpc-js would throw an exception that nobody can catch.
   const details = describeError(error)
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');

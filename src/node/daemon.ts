@@ -22,7 +22,7 @@ import { Publisher } from './publisher.js';
 import { Rejoin, type RejoinParts } from './rejoin.js';
 import { TopologyPublisher } from './topology-publisher.js';
 
-/** The options of supervise, and everything outside of this process that supervise works with. */
+/** The options of `pgcm supervise`, and its clients for PostgreSQL, PgBouncer, etcd and the cluster manager. */
 export interface SuperviseSurroundings {
   readonly manager: ClusterManager;
   readonly postgres: Postgres;
@@ -71,8 +71,8 @@ interface Publishing {
 }
 
 /**
- * How long a CHECKPOINT may take. PostgreSQL may have to finish a CHECKPOINT before the replication manager can
- * continue.
+ * How long a CHECKPOINT may take. ReplicationManager, which manages the synchronous standbys, may have to wait for a
+ * CHECKPOINT. So the watchdog gives it this much extra time.
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 
@@ -164,9 +164,8 @@ function pausingParts(
 ): { readonly bouncers: LocalBouncers; readonly keeper: PauseManager } {
   const keeper = new PauseManager({
     ...{ bouncers: all, timeout: bouncerTimeout, log },
-    // Normally, supervise ends a pause that it finds at its start. But if a proxy runs on this host, the pause may
-    // belong to the proxy. So supervise ends the pause only if no proxy runs. A proxy that is too busy to answer
-    // counts as running.
+    // If PgBouncer is paused when `pgcm supervise` starts, resume it only if no `pgcm proxy` runs on this host. A proxy
+    // may have paused PgBouncer on purpose. A proxy that is too busy to answer counts as running.
     mayLift: (signal) =>
       bouncers.proxyId(signal).then(
         (id) => id === '',

@@ -10,23 +10,23 @@ export type Wanted =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
   | { readonly kind: 'keep'; readonly why: string };
 
-/** A view of the cluster, and what should be published because of this view. */
+/** A view (the state of the cluster, as read from the cluster manager), and the route that follows from it. */
 export interface Decision {
   readonly topology: Topology;
   readonly wanted: Wanted;
 }
 
 /**
- * On the node of the primary, `pgcm supervise` publishes a change immediately. On the other nodes, `pgcm supervise`
- * waits for this time, and publishes the change only if this is still necessary. During the wait, a newer view may show
- * that there was no change.
+ * On the node of the primary, `pgcm supervise` publishes a new route immediately. On the other nodes, it waits this
+ * long, and writes only if the route is still wrong. This keeps a node with an outdated view from overwriting a correct
+ * route.
  */
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * pgcm may publish a promotion on this node even if its newest view of the cluster is from shortly before the
- * promotion. This view must have been requested at most this long ago. It must also show that no other member can be
- * the primary. docs/decisions/0008-early-publishing.md explains why this is safe.
+ * After a local promotion, pgcm saves time by publishing the route without waiting for a new view. The existing view
+ * must be at most this old. It must also show that no other member can be the primary.
+ * docs/decisions/0008-early-publishing.md explains why this is safe.
  */
 const RECENT: Milliseconds = 500;
 
@@ -46,8 +46,8 @@ export interface WatchedRecord {
   /** Whether the record exists. Without a record, pgcm itself never promotes a member. */
   readonly exists: boolean;
   /**
-   * Whether the record reserves the current timeline of the local PostgreSQL for this node. Normally, the record names
-   * this node as the primary a moment later.
+   * Whether the record shows an unfinished promotion of this node, to the timeline that the local PostgreSQL now has.
+   * Normally, `confirmsUs` becomes true a moment later.
    */
   readonly claimedByUs: boolean;
   /**
@@ -71,8 +71,8 @@ export class OwnPromotion {
   }
 
   /**
-   * Whether the record confirms the promotion. The record is a better proof than any view of the cluster. See
-   * 0008-early-publishing.md.
+   * Whether PostgreSQL was just promoted, and the entitlement record names this node as the primary. The record takes
+   * precedence over the cluster manager's view, which can be outdated. See 0008-early-publishing.md.
    */
   get isConfirmed(): boolean {
     return this.#role.promotedSince !== undefined && this.#record.confirmsUs;
@@ -83,8 +83,8 @@ export class OwnPromotion {
   }
 
   /**
-   * Whether there is a record. If there is one, it will show the promotion, so pgcm does not have to poll PostgreSQL
-   * and the cluster manager. Polling would slow the promotion down.
+   * Whether etcd has an entitlement record. If so, that record will show the promotion, so pgcm does not have to poll
+   * PostgreSQL and the cluster manager. Polling would slow the promotion down.
    */
   get hasRecord(): boolean {
     return this.#record.exists;

@@ -13,7 +13,7 @@ import type { ClusterWatch } from './cluster-watch.js';
 import type { LocalBouncers } from './local-bouncers.js';
 import { requireOperable } from './move-target.js';
 
-/** The parts that a switchover needs on this node. */
+/** The components ("parts") that a switchover needs on this node. */
 export interface NodeParts {
   readonly manager: ClusterManager;
   readonly cluster: Pick<ClusterWatch, 'recent'>;
@@ -35,8 +35,8 @@ const HEALTH_TIMEOUT: Milliseconds = 10_000;
 const INSPECTION_TIMEOUT: Milliseconds = 30_000;
 
 /**
- * pgcm may reuse the cluster manager's last view of the cluster for this long. Getting a new view can take long: it may
- * be necessary to start a program, which can be slow on a busy host.
+ * pgcm may reuse the cluster manager's last view of the cluster for this long. A new view may require running a
+ * command-line tool, which is slow on a busy host.
  */
 export const RECENT: Milliseconds = 1_500;
 

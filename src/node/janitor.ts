@@ -11,7 +11,7 @@ import type { Service } from '../util/service-group.js';
 
 /**
  * The id that pgcm uses if a client sends a request without a switchover id. The failover command of
- * pgsql-cluster-manager is such a client.
+ * pgsql-cluster-manager (the predecessor of pgcm) is such a client.
  */
 export const UNNAMED = 'unnamed';
 

@@ -53,7 +53,7 @@ export class LocalBouncers {
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     // If supervise paused the clients before the proxy was started, supervise has to end this pause itself. Otherwise
-    // supervise would soon pause the clients again.
+    // `keeper` would still enforce its pause, and would send PAUSE again.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
     const done = await asked(() => proxy.resume(target, timeout, undefined, signal));
     // supervise may have been restarted during a pause. So supervise resumes the clients even if it knows of no pause.

@@ -16,7 +16,10 @@ export interface Granted {
   stillGood(): Promise<void>;
 }
 
-/** Reads the failover lock to check whether a request is allowed now. See MandateCheck. */
+/**
+ * Checks an API request against the failover lock in etcd. While a switchover holds this lock, only that switchover may
+ * change the cluster. See MandateCheck.
+ */
 export class MandateGate {
   readonly #check: MandateCheck;
   /** The timeout for one read. */

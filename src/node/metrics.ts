@@ -22,7 +22,7 @@ export interface SuperviseMetricsSources {
   readonly mostLag: number;
 }
 
-/** The metrics do not use a view of the cluster that is older than this. */
+/** The quorum metric is omitted if the cluster manager's last answer is older than this. */
 const OLDEST_LOOK: Milliseconds = 10_000;
 
 export function superviseMetrics(sources: SuperviseMetricsSources): readonly Metric[] {
@@ -150,7 +150,7 @@ function ofSwitchovers({
   ];
 }
 
-/** Another version of pgcm may have written the report. So only plain words become labels. */
+/** Step names become metric labels. Names with unusual characters, perhaps from another pgcm version, are skipped. */
 function phasesOf(
   steps: readonly { readonly name: string; readonly ms: Milliseconds }[],
 ): ReadonlyMap<string, number> {

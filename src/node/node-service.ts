@@ -48,7 +48,10 @@ export interface PromotionWatch {
   happened(ms: Milliseconds, signal: AbortSignal): Promise<Probe | 'timed-out' | 'aborted'>;
 }
 
-/** The failover API of this node. Every method that changes something first checks the failover lock. */
+/**
+ * The failover API of this node. Before a method changes anything, it checks the failover lock in etcd. `mandate`
+ * identifies the switchover that makes the call.
+ */
 export class SuperviseNode implements NodeService {
   readonly #parts: SuperviseParts;
   readonly #problems = new LogOnce();
@@ -58,7 +61,10 @@ export class SuperviseNode implements NodeService {
     this.#parts = parts;
   }
 
-  /** Also logs why a part is unhealthy, because the failover command of pgsql-cluster-manager does not show this. */
+  /**
+   * Also logs why a part is unhealthy, because the caller may be pgcm's predecessor pgsql-cluster-manager, which does
+   * not show the reason.
+   */
   async healthCheck(signal: AbortSignal): Promise<NodeHealth> {
     const health = await checkHealth(this.#parts, signal);
     if (health.healthy) this.#problems.settle('health');
@@ -139,17 +145,16 @@ export class SuperviseNode implements NodeService {
     const { manager, cluster, postgres } = this.#parts;
     const local = await manager.localName(signal);
     const recent = cluster.recent(RECENT);
-    // `recent` can be more than a second old. If the primary is on this node, such a view is enough to accept a
-    // target, because the target is verified again before the move. But such a view is not enough to refuse a target:
-    // after a failover, it may still show the old state of the target.
+    // `recent` is a cached state of the cluster, and can be more than a second old. On the primary's node, that is good
+    // enough to accept a target, because the target is verified again before the move. Before refusing a target, ask
+    // the cluster manager again: the standby may have become ready in the meantime.
     const seen = recent && findTarget(recent.topology, member);
     const isEnough = seen && cluster.known(seen.name) !== undefined && isPrimary(local, recent.topology);
     const view = isEnough ? recent : await manager.look(signal);
     const { name } = moveTarget(view.topology, member);
     const address = cluster.addressOf(name, view);
     const isHere = isPrimary(local, view.topology);
-    // If the target may be asynchronous, the cluster manager checks before the move that the target has received all
-    // WAL.
+    // Skip this check if asynchronous targets are allowed. Then `manager.switchover` waits for the target to catch up.
     if (isHere && view.topology.asyncTargets !== true) {
       requireStreamingSync(name, address, await postgres.senders(signal));
     }

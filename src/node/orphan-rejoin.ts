@@ -32,11 +32,11 @@ export interface OrphanRejoinOptions {
 }
 
 const INTERVAL: Milliseconds = 5_000;
-/** A view of the cluster is recent enough if it is not older than this. */
+/** The cluster manager's last answer is used to find the new primary only if it is at most this old. */
 const RECENT: Milliseconds = 5_000;
 /** How long PostgreSQL may take to start as a standby. */
 const REJOIN_TIMEOUT: Milliseconds = 30_000;
-/** supervise forgets a switchover this long after the switchover has lost the lock. */
+/** After the failover lock has become free, this class tries for this long to restart the old primary. */
 const GIVE_UP_AFTER: Milliseconds = 120_000;
 
 /** A switchover that moves the primary away from this node. */
@@ -51,8 +51,7 @@ interface Served {
  * node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data did not
  * diverge.
  *
- * The switchover first asks supervise for a checkpoint. Later, it asks supervise to move the primary. These two
- * requests tell supervise that there is a switchover.
+ * This class learns of a switchover when that switchover asks this node for a checkpoint, or to move the primary.
  */
 export class OrphanRejoin implements Service {
   readonly name = 'orphan-rejoin';

@@ -38,7 +38,7 @@ export type ReplicaNews =
 
 const INTERVAL: Milliseconds = 250;
 
-/** While a promotion is expected, clients wait for the result. So PostgreSQL is checked more often. */
+/** While a promotion is expected, clients wait for the result. So the monitor checks more often. */
 const EXPECTING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 10,
   span: 60_000,
@@ -54,7 +54,7 @@ const FACTS_RETRY: Backoff = { min: 1_000, max: 10_000 };
 
 /**
  * Watches PostgreSQL on this node. The monitor notices a promotion before the cluster manager shows the new primary.
- * The cluster manager is slower, because it waits until the resource agent has finished.
+ * An external cluster manager is slower, because it waits until its promotion script has finished.
  */
 export class PostgresMonitor implements Service {
   readonly name = 'postgres-monitor';
@@ -132,7 +132,7 @@ export class PostgresMonitor implements Service {
     );
   }
 
-  /** Called when the cluster manager shows the promotion. From then on, only the cluster manager's view counts. */
+  /** Called when the cluster manager shows the promotion. Clears `promotedSince`, which is no longer needed. */
   settle(): void {
     this.#promotedSince = undefined;
     if (this.#inRecovery === false) this.#standbyTimeline = undefined;
@@ -245,9 +245,9 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Reads the data directory and the system identifier, and reads them again after each change of the role. By then,
-   * the data may have been replaced. The other checks do not wait for these two values, because reading them takes
-   * longer.
+   * Reads the data directory and the system identifier, and reads them again after each change of the role. The data
+   * may have been replaced in between, for example by pg_basebackup. The other checks do not wait for these two values,
+   * because reading them takes longer.
    */
   async #readFacts(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;

@@ -29,8 +29,8 @@ import {
 } from './decision.js';
 
 /**
- * Writes the route (the published address of the primary) to etcd, together with the view of the cluster on which the
- * route is based.
+ * Writes the route (the published address of the primary) to etcd, together with the view on which the route is based.
+ * A view is the state of all members, as read from the cluster manager.
  */
 export interface RouteWriter {
   write(change: RouteChange, decision: Decision, signal: AbortSignal): Promise<TopologyOutcome>;
@@ -63,13 +63,13 @@ type Look = ViewAttempt & {
   readonly before: RouteReading | undefined;
 };
 
-/** Publishes the primary that the cluster manager shows. */
+/** Writes the address of the primary to etcd. The cluster manager decides which member is the primary. */
 export class Publisher implements Service {
   readonly name = 'publisher';
   readonly #options: PublisherOptions;
   readonly #promotion: OwnPromotion;
   readonly #problems = new LogOnce();
-  /** The values read from the route's key, oldest first. Values that the newest view no longer needs are dropped. */
+  /** The values read from the route's key, oldest first. `#see` picks `Look.before` from them. */
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
   #publishedAt: Milliseconds | undefined;
   #newest: Look | undefined;
@@ -136,7 +136,7 @@ export class Publisher implements Service {
 
   /**
    * Called when the role of PostgreSQL on this node has changed, and when the entitlement record confirms this node as
-   * the primary. Publishes what is already known, and then gets a new view.
+   * the primary. First tries to publish the route from the cached view, and then requests a new view.
    */
   hurry(): void {
     this.#isUrgent = true;
@@ -189,8 +189,8 @@ export class Publisher implements Service {
   }
 
   /**
-   * Chooses which view of the cluster to use. A confirmed promotion is published even if the last attempt to get a view
-   * failed. In that case, an older view shows who the members are.
+   * Chooses which view of the cluster to use. If etcd confirms this node's promotion (see `isConfirmed`), the route is
+   * published even if the last attempt to get a view failed. In that case, an older view shows who the members are.
    */
   #usable(newest: Look): Look {
     return newest.kind === 'failed' && this.#promotion.isConfirmed ? (this.#seen ?? newest) : newest;
@@ -253,7 +253,7 @@ export class Publisher implements Service {
     const { cluster, routes, writer, etcdTimeout, log } = this.#options;
     const address = cluster.addressOf(name);
     if (before === undefined) {
-      // The view is older than the first reading of the key. So only the next view can be published safely.
+      // The route was not read before this view, so it may be newer than the view. Read it, and wait for the next view.
       await this.#readAgain(before, signal);
       return false;
     }
@@ -350,7 +350,8 @@ export class Publisher implements Service {
 
 /**
  * Whether the published route has this address. If etcd was restored since the last reading, the answer is no, so that
- * the route is written again. The proxies wait for this write.
+ * the route is written again. The proxies wait for this write, because a route from a backup may point to an old
+ * primary.
  */
 function leadsTo(reading: RouteReading, address: Address): boolean {
   return reading.kind === 'route' && reading.route.address === address && reading.restored !== true;

@@ -21,7 +21,7 @@ import { SuperviseNode } from './node-service.js';
 import { Publisher } from './publisher.js';
 import { TopologyPublisher } from './topology-publisher.js';
 
-/** Everything outside of this process that supervise works with, if the members are on other hosts. */
+/** The options and dependencies of a `pgcm supervise` whose PostgreSQL servers are on other hosts. */
 export interface RemoteSurroundings extends Pick<
   SuperviseSurroundings,
   | 'manager'
@@ -50,8 +50,8 @@ export interface RemoteDaemon {
 
 /**
  * Connects the parts of `pgcm supervise` for a host without PostgreSQL. On such a host, `pgcm supervise` handles
- * requests for all members. Several hosts can run such a `pgcm supervise` at the same time. Each of them does all the
- * work, and etcd accepts only the first write of a new route.
+ * requests for all members. Several hosts can run such a `pgcm supervise` at the same time. They need no leader: each
+ * of them tries to publish the address of a new primary, and etcd accepts only the first write.
  */
 export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
   const { manager, routes, log, vitals, etcdTimeout, retryInterval } = outside;
@@ -60,7 +60,7 @@ export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
     ...{ topologies: outside.topologies, routes, cluster, log, etcdTimeout },
     localName: () => Promise.resolve(''),
     isRemote: true,
-    // The views of the cluster contain everything that a PostgreSQL on this host would report.
+    // There is no local PostgreSQL. The cluster manager reports the system identifier, the timeline and the lag.
     local: { systemIdentifier: undefined, timeline: undefined },
     postgres: { senders: () => Promise.resolve([]), inspect: () => Promise.reject(new Error('not here')) },
   });

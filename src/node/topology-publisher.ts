@@ -32,9 +32,8 @@ export interface TopologyPublisherOptions {
 }
 
 /**
- * While the resource agent still works on a promotion, the cluster manager shows no primary. But the new primary may
- * already be published. So on the other nodes, `pgcm supervise` waits this long before it publishes that there is no
- * primary.
+ * A new primary may publish its address while the cluster manager still shows no primary. So the other nodes wait this
+ * long before they mark a newly published primary as lost.
  */
 const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 
@@ -45,18 +44,18 @@ const LAG_INTERVAL: Milliseconds = 10_000;
 const SETTLED_AFTER: Milliseconds = 1_500;
 
 /**
- * Publishes the view of the cluster after each change. Normally, `pgcm supervise` on the node of the primary does this.
- * On another node, `pgcm supervise` publishes the view only if the published primary has been wrong for some time. If
- * the members are on other hosts, every `pgcm supervise` publishes the view. A changed route (the address of the
- * primary) is written in the same transaction as the view. Other changes are written in a separate loop, so that a new
- * route never waits for these changes.
+ * Writes the view of the cluster (the role, address and lag of each member) to etcd after each change. Normally, `pgcm
+ * supervise` on the node of the primary does this. On another node, `pgcm supervise` publishes the view only if the
+ * published primary has been wrong for some time. If the members are on other hosts, every `pgcm supervise` publishes
+ * the view. A changed route (the address of the primary) is written in the same transaction as the view. Other changes
+ * are written in a separate loop, so that a new route never waits for these changes.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
   readonly #options: TopologyPublisherOptions;
   readonly #wakeUp = new WakeUp();
   readonly #problems = new LogOnce();
-  /** The newest decision that has not been handled. */
+  /** The newest cluster state from `observe` that still has to be published. */
   #decision: Decision | undefined;
   /** The primary on this node has died, and supervise has not published this yet. */
   #isLost = false;
@@ -171,7 +170,8 @@ export class TopologyPublisher implements Service, RouteWriter {
   /**
    * Each `pgcm supervise` notices a changed state of a member at a slightly different time. If a `pgcm supervise` is
    * cut off from a member, it may disagree with the others for a long time. So a changed state is published only after
-   * it has lasted for a moment, and not too often.
+   * it has lasted for SETTLED_AFTER, and at most once per LAG_INTERVAL. Otherwise the processes would keep overwriting
+   * each other.
    */
   #isSettled(): boolean {
     const now = monotonic();

@@ -2,7 +2,7 @@ import type { Topology } from '../domain/cluster.js';
 import type { WalSender } from '../domain/inspection.js';
 import type { PublishedMember, PublishedTopology } from '../domain/switchover.js';
 
-/** The input of `viewOf`, which builds the topology that pgcm publishes in etcd. */
+/** The input of `viewOf`, which builds the topology (the state of all members) that pgcm publishes in etcd. */
 export interface ViewParts {
   readonly systemIdentifier: string;
   readonly timeline: number;
@@ -61,7 +61,7 @@ function rounded(bytes: number): number {
   return bytes < MEGABYTE ? 0 : 2 ** Math.ceil(Math.log2(bytes));
 }
 
-/** Compares two views. `lag`: only the lag of standbys is different. */
+/** Compares two topologies. `lag`: only the lag of standbys is different. */
 export function difference(
   one: PublishedTopology,
   other: PublishedTopology | undefined,

@@ -37,7 +37,7 @@ export class PgBouncer implements Bouncer {
   readonly #console: ConsoleClient;
   /** The databases of the last PAUSE. `resume` begins with these databases, because their clients wait. */
   #paused: PauseScope = [];
-  /** Settled when a failed PAUSE has been undone. */
+  /** Resolves when a failed PAUSE has been undone. */
   #undoing: Promise<unknown> = Promise.resolve();
 
   constructor(options: ConsoleOptions) {
@@ -173,7 +173,7 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Resumes after a failed PAUSE, which PgBouncer would otherwise continue. Never rejects.
+   * Sends RESUME after a failed PAUSE, because PgBouncer would otherwise keep its clients waiting. Never throws.
    * @returns the error for the caller
    */
   async #undo(error: unknown): Promise<unknown> {

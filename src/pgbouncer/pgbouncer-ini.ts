@@ -96,8 +96,8 @@ function checkHosts(text: string, file: string): void {
 
 /**
  * Returns all databases that might point to the primary. pgcm uses this list until this process has written the file.
- * The previous process may have written the file when there was no standby. Then read-only databases lead to the
- * primary, too.
+ * The list includes read-only databases, because they point to the primary if the file was last written while there was
+ * no standby.
  */
 function mayLead(template: Template): PauseScope {
   const { host, members } = sampleView();

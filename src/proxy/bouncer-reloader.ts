@@ -105,9 +105,8 @@ export function findMismatch(
     return wrong && `its database ${wrong.name}, created from the entry *, leads to ${describeHost(wrong)}`;
   }
   if (leads.databases.size > 0) return undefined;
-  // The config file has no entry that leads to the primary. So the entry must be in a second file, which the config
-  // file includes. pgcm does not read this second file. Instead, it looks for the primary in all databases of
-  // PgBouncer.
+  // The config file has no entry that points to the primary. So the entry must be in an %include file. pgcm does not
+  // read that file. Instead, it looks for the primary in all databases of PgBouncer.
   const found = databases.some(({ host }) => host?.split(',').includes(address) === true);
   return found ? undefined : 'none of its databases leads to the primary';
 }

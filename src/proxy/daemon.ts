@@ -44,8 +44,8 @@ export interface ProxyParts {
   /** pgbouncer-retry-interval */
   readonly retryInterval: Milliseconds;
   /**
-   * After a restart of `pgcm proxy`, clients may still be paused. If etcd cannot be read, these clients stay paused for
-   * this long (etcd-get-timeout).
+   * After a restart of `pgcm proxy`, clients may still be paused. The proxy asks etcd whether a switchover still needs
+   * this pause. Without an answer in this time (etcd-get-timeout), the proxy resumes the clients.
    */
   readonly firstReadTimeout: Milliseconds;
   /** See RouteApplierOptions. */

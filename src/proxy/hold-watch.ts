@@ -54,9 +54,9 @@ const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 
 /**
  * Probes the primary. While the primary accepts no clients, PgBouncer holds its clients: they wait instead of getting
- * errors. Without a hold, clients would get errors, even some time after there is a new primary. A hold starts when a
- * probe fails, or when the primary closes the connection of the probe. Other signs of trouble only cause a probe, so a
- * false alarm does not pause anybody.
+ * errors. Without a hold, the errors would continue even after the failover, until PgBouncer retries its login. A hold
+ * starts when a probe fails, or when the primary closes the connection of the probe. Other signs of trouble only cause
+ * a probe, so a false alarm does not pause anybody.
  */
 export class HoldWatch implements Service {
   readonly name = 'hold';
@@ -69,8 +69,8 @@ export class HoldWatch implements Service {
   readonly #problems = new LogOnce();
   readonly #probeCheck: ProbeCheck;
   /**
-   * When a switchover or the API began to pause the clients, and which route was in use then. Undefined after a
-   * successful probe.
+   * When a switchover or a call of the failover API began to pause the clients, and which route was in use then.
+   * Undefined after a successful probe.
    */
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
   /** The route whose primary was lost. Undefined while the primary works, or if the hold could not begin. */
@@ -99,7 +99,7 @@ export class HoldWatch implements Service {
   /**
    * Call this when the primary has closed the connection of the probe. Probably PostgreSQL has died. Then clients have
    * lost their connections, too, and connect again within a few milliseconds. If a login of PgBouncer fails before the
-   * PAUSE, these clients get a second error. So the proxy holds its clients first, and probes the primary afterwards.
+   * PAUSE, these clients get a second error. So the proxy pauses PgBouncer first, and probes the primary afterwards.
    */
   onHangUp(): void {
     this.#hasHungUp.set(true);
@@ -155,8 +155,8 @@ export class HoldWatch implements Service {
       return;
     }
     this.#pausedByOthers = undefined;
-    // If the probe does not show whether PostgreSQL accepts writes, clients wait until supervise no longer reports the
-    // primary as lost. After a restart, PostgreSQL may accept logins before it accepts writes.
+    // A successful login is not enough, because a restarted PostgreSQL may accept logins but no writes. Resume the
+    // clients if the probe has shown that writes work, or if `pgcm supervise` does not report the primary as lost.
     if (finding.kind === 'writes' || !this.#options.isLost()) await this.#onRecovery(route, signal);
   }
 
@@ -239,8 +239,8 @@ export class HoldWatch implements Service {
   }
 
   /**
-   * Ends the hold after a new route, and closes the connections to the old primary. The old primary may have lost
-   * contact with its peers, but not with this host. Then it would keep serving these connections. After a planned
+   * Ends the hold after a new route, and closes the connections to the old primary. The old primary may be cut off from
+   * the other members but reachable from this host, and would keep serving these connections. After a planned
    * switchover, no connections to the old primary are left, so there is nothing to close.
    * @returns whether this is a new route after a planned switchover
    */

@@ -21,12 +21,12 @@ export interface PauseRequestHandlerOptions {
   readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status'>;
   readonly verified: Latest<VerifiedRoute | undefined>;
   /**
-   * After a switchover has died, the probe finds out whether the primary accepts writes. If so, the paused clients
-   * continue. Without a probe, these clients wait until the pause has expired.
+   * If `pgcm failover` dies during a switchover, the probe finds out whether the primary accepts writes. If so, the
+   * paused clients continue. Without a probe, these clients wait until the pause has expired.
    */
   readonly probe: RouteProbe | undefined;
   readonly log: Log;
-  /** The time between two probes after a request has vanished; by default 250 ms. */
+  /** The time between two probes after a pause request has disappeared from etcd; by default 250 ms. */
   readonly probeInterval?: Milliseconds;
 }
 
@@ -45,13 +45,13 @@ interface Reading {
 }
 
 interface SeenRequest {
-  /** When the pause expires, on the monotonic clock. Later phases of the request do not change this time. */
+  /** When the pause expires, on the monotonic clock. Later updates of the same request do not change this time. */
   readonly endsAt: Milliseconds;
   /** True once the attempt to pause has ended, with success or failure. The proxy does not repeat a failed pause. */
   isDecided: boolean;
   /**
-   * The clients may continue as soon as PgBouncer uses this revision of the route (the address of the primary).
-   * Undefined until the switchover has named this revision.
+   * The etcd revision of the route (the address of the primary) that PgBouncer must use before the clients may
+   * continue. Undefined until `pgcm failover` has written this revision into its request.
    */
   release: Revision | undefined;
   /** Whether the proxy has begun to release the clients. A release cannot be undone. */
@@ -177,9 +177,8 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Releases the clients. After a restart of the proxy, `release` may be the first phase of the request that the proxy
-   * reads. Then the proxy pauses the clients first, so that they do not reach the old primary before the new route is
-   * applied.
+   * Releases the clients. A proxy that has just restarted may have missed the request's phase `pause`. Then the proxy
+   * pauses the clients first, so that they do not reach the old primary before the new route is applied.
    */
   async #release(request: PauseRequest, signal: AbortSignal): Promise<void> {
     const { id, release } = request;
@@ -188,7 +187,7 @@ export class PauseRequestHandler implements Service {
     await this.#letGoAfter(release, id, signal);
   }
 
-  /** Lets the clients continue when this revision of the route is applied. */
+  /** Lets the clients continue once PgBouncer uses the route with the etcd revision `release`, or a newer one. */
   async #letGoAfter(release: Revision | undefined, id: string, signal: AbortSignal): Promise<void> {
     while (this.#isHeld(id) && !this.#isApplied(release)) {
       const { verified, pauses } = this.#options;
@@ -203,9 +202,9 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Called when etcd contains no request. If clients are still paused, the switchover died or lost its lock. The
-   * clients continue as soon as PgBouncer uses the route that the switchover requested, or as soon as a probe shows
-   * that the primary accepts writes.
+   * Called when etcd contains no request. If clients are still paused, `pgcm failover` has died or lost its lock in
+   * etcd. The clients continue as soon as PgBouncer uses the route that the switchover requested, or as soon as a probe
+   * shows that the primary accepts writes.
    */
   async #onVanished(signal: AbortSignal): Promise<void> {
     const [id, ...others] = this.#heldIds();
@@ -275,7 +274,7 @@ export class PauseRequestHandler implements Service {
     }
   }
 
-  /** Updates the answer to the switchover when its pause expires. */
+  /** When a pause expires, updates `pause`, so that `pgcm failover` learns that the clients are no longer paused. */
   async #watchExpiry(signal: AbortSignal): Promise<void> {
     while ((await this.#options.pauses.status.changed(undefined, signal)) !== 'aborted') {
       const { value } = this.pause;

@@ -15,10 +15,10 @@ const NOT_TOLD =
   'settings of the role probe-user';
 
 /**
- * Decides whether a probe without an answer proves that the primary is lost. With a wrong probe-port, or a firewall
- * that lets only PgBouncer through, a probe never gets an answer. If such a probe counted, all clients would wait for
- * hold-timeout after each start and each new route. So a missing answer counts only if a PostgreSQL has answered a
- * probe since the start.
+ * The proxy regularly tests the primary with a connection of its own (a probe). This class decides whether an
+ * unanswered probe means that the primary is lost. With a wrong probe-port, or a firewall that lets only PgBouncer
+ * through, a probe never gets an answer. The proxy would then pause all clients for hold-timeout, although the primary
+ * is healthy. So a missing answer counts only if a PostgreSQL has answered a probe since the start.
  */
 export class ProbeCheck {
   readonly #log: Log;

@@ -16,7 +16,7 @@ export interface ProxyKnowledge {
   readonly reasons: () => readonly string[];
 }
 
-/** How often the PgBouncers have to be checked, so that the answers are not too old. */
+/** How often the PgBouncers have to be checked, so that the HTTP health checks have recent results. */
 export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
 
 /** /readyz fails if the last check of the PgBouncers is older than this. It also fails as soon as a check fails. */

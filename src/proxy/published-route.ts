@@ -67,9 +67,9 @@ export class PublishedRoute {
   }
 
   /**
-   * Called after etcd was restored from a backup. The backup may name an earlier primary. So clients stay at the
-   * current address until supervise has published the route again. Only the revision is taken from the backup, because
-   * etcd continues to count from this revision.
+   * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps its
+   * current address until `pgcm supervise` has published the route again. Only the revision is taken from the backup,
+   * because etcd continues to count from this revision.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);
@@ -95,9 +95,9 @@ export class PublishedRoute {
   }
 
   /**
-   * Uses the route from the restored etcd if it leads to the primary of the newest topology. In that case, supervise
-   * published this route after the restore, but before this proxy read etcd. The newest topology is the one with the
-   * highest timeline.
+   * After a restore of etcd, accepts the route in etcd if it points to the primary with the highest timeline that this
+   * proxy has seen. This covers the case that `pgcm supervise` published a new route before this proxy noticed the
+   * restore.
    */
   #confirm(): void {
     const topology = this.#topology.value;

@@ -78,8 +78,8 @@ export class Registrar implements Service {
         );
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
-      // pgcm refuses a switchover while a PgBouncer is reported as down. So inspect such a PgBouncer again as soon as
-      // the state of the route changes.
+      // pgcm refuses a switchover while a PgBouncer is reported as down. So notice its recovery early: inspect it again
+      // whenever the proxy retries to configure it.
       await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
     }
   }
@@ -103,16 +103,16 @@ export class Registrar implements Service {
   }
 
   /**
-   * Whether a switchover waits for this state. A switchover waits for changes of the pause, but not for changes of the
-   * route.
+   * Whether this state must be published immediately. `pgcm failover` waits to hear that clients were paused or
+   * resumed. Other changes are not urgent.
    */
   #isAwaited({ pause }: ProxyState): boolean {
     return this.#published === undefined || !isDeepStrictEqual(pause, this.#published.pause);
   }
 
   /**
-   * Whether the switchover already knows that the clients are paused. Then the switchover waits for the end of the
-   * pause. Other changes are published together with the end of the pause, or after a short delay.
+   * Whether the clients are paused for a switchover, and this proxy has already published that. Further changes are
+   * then batched until the pause ends, for at most `batchDelay`.
    */
   #isPaused(): boolean {
     return this.#published?.pause.kind === 'paused' && this.#options.requests.pause.value.kind === 'paused';
@@ -144,8 +144,8 @@ export class Registrar implements Service {
 }
 
 /**
- * Tells other hosts whether clients wait because the primary is lost. Leaves out the start time, which comes from the
- * monotonic clock of this process.
+ * Tells other hosts whether clients wait because the primary is lost. Leaves out the start time, because the monotonic
+ * clock of this process means nothing on other hosts.
  */
 function heldBy(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };

@@ -71,8 +71,8 @@ export interface RouteApplierOptions {
 }
 
 /**
- * After an outage of PgBouncer or of the disk, the route must be applied within 5 s. So the delay stays below 5 s, even
- * if pgbouncer-retry-interval is longer. An attempt takes only a few milliseconds.
+ * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the delay stays
+ * below 5 s, even if pgbouncer-retry-interval is longer. An attempt takes only a few milliseconds.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 

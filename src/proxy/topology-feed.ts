@@ -7,9 +7,9 @@ import { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
 
 /**
- * Follows the topology that supervise publishes. The topology shows the standbys, and whether the primary is lost. Only
- * the route (the published address of the primary) decides where clients find the primary, because the topology may be
- * older or newer than the route.
+ * Watches the topology that `pgcm supervise` publishes in etcd. The topology shows the standbys, and whether the
+ * primary is lost. The proxy does not take the address of the primary from the topology. That address has its own etcd
+ * key (the route), which may change earlier or later.
  */
 export class TopologyFeed implements Service {
   readonly name = 'following the topology';

@@ -19,8 +19,8 @@ export interface TroubleWatchOptions {
 const INTERVAL: Milliseconds = 1_000;
 
 /**
- * Looks for signs that the primary is in trouble: supervise has published that the primary is lost, or clients wait
- * while PgBouncer has no connection to a server.
+ * Looks for signs that the primary is in trouble: `pgcm supervise` has reported in etcd that the primary is lost, or
+ * clients wait while PgBouncer has no connection to a server.
  */
 export class TroubleWatch implements Service {
   readonly name = 'trouble-watch';
@@ -49,7 +49,7 @@ export class TroubleWatch implements Service {
     }
   }
 
-  /** Ignores a PgBouncer that does not answer, because other parts report it. */
+  /** Ignores a PgBouncer that does not answer, because RouteApplier already logs that. */
   async #watchPools(signal: AbortSignal): Promise<void> {
     const { bouncers, isPaused, onTrouble, interval = INTERVAL } = this.#options;
     while ((await sleep(interval, signal)) === 'elapsed') {

@@ -4,8 +4,8 @@ import { z } from 'zod';
 const password = z.string().regex(/^[0-9a-f]{48}$/);
 
 /**
- * What all hosts of a cluster have in common, apart from the certificate authority. The join service gives this to new
- * database hosts. An application host gets only the passwords `proxy` and `app`.
+ * The settings and passwords that the hosts of a cluster share. A new database host receives all of them during `pgcm
+ * join`. An application host gets only the passwords `proxy` and `app`.
  */
 export const clusterSecrets = z.object({
   /** The major version of PostgreSQL. */

@@ -113,9 +113,9 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_KEY_FILE: places.key,
     PEER_TRUSTED_CA_FILE: places.ca,
     PEER_CLIENT_CERT_AUTH: 'true',
-    // Application hosts have certificates of the same authority, but must not become members.
+    // Application hosts have certificates of the same authority, but must not become etcd members.
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
-    // Calls through this gateway would have the rights of etcd's own certificate.
+    // Requests through etcd's HTTP gateway would use etcd's own certificate, and so get full access.
     ENABLE_GRPC_GATEWAY: 'false',
     // With these two values and a local network, etcd needs less than a second to replace a lost leader.
     HEARTBEAT_INTERVAL: '50',

@@ -14,7 +14,7 @@ import { everybody, type System } from './system.js';
 const UNIT = 'pgcm-etcd';
 const LOOK = `Look at its log: journalctl --unit ${UNIT}`;
 
-/** The role of application hosts. */
+/** The etcd role of application hosts. */
 export const APP_ROLE = 'pgcm-app';
 
 /** With three members, etcd continues if one of them is lost. More members would only make each write slower. */
@@ -98,8 +98,7 @@ export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void
 }
 
 /**
- * Lets only one host at a time change the members of etcd. If this process dies, the next host waits for half a
- * minute.
+ * Lets only one host at a time change the members of etcd. If this process dies, its lock expires after 30 s.
  */
 async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
   const key = '/pgcm/joining';
@@ -166,13 +165,13 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
 }
 
 /**
- * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner still receives
- * data, and for some seconds after a change of the members.
+ * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner is still catching
+ * up, and for some seconds after a change of the members.
  */
 async function letLearnerVote(members: readonly EtcdMember[], given: Surroundings): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);
   if (learner === undefined) return;
-  // The leader can be any of the voting members.
+  // The request must reach the etcd leader, so pass the addresses of all voting members.
   const endpoints = members.flatMap(({ isLearner, clientUrls }) => (isLearner ? [] : clientUrls));
   await withEtcd(endpoints, given, (etcd) => new EtcdAdmin(etcd).promote(learner, given.signal));
 }

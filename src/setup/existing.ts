@@ -75,8 +75,8 @@ export async function openExisting(system: System, { place: { port } }: Existing
 
 /** Adds text to a configuration file, unless the file contains the text already. Keeps its owner and mode. */
 async function append(system: System, path: string, first: string, last: string): Promise<void> {
-  // The user postgres owns this folder, and could have put a link there. Through this link, root could read or
-  // overwrite any file. So postgres reads and writes the file itself.
+  // The user postgres owns this folder, and could have replaced the file with a symbolic link. That would trick root
+  // into reading or overwriting any file. So access the file as postgres.
   const text = `${await system.run('cat', [path], { as: 'postgres' })}\n`;
   if (text.includes(last.trim())) return;
   await system.run('dd', [`of=${path}`, 'status=none'], { as: 'postgres', input: `${first}${text}${last}` });

@@ -14,8 +14,8 @@ export interface Host {
 const ELSEWHERE = '192.0.2.1';
 
 /**
- * Finds the address at which other hosts reach this host. Debian maps the name of the host to 127.0.1.1, so the name
- * does not help.
+ * Finds the address at which other hosts reach this host. Debian maps the name of the host to 127.0.1.1, so resolving
+ * the name does not help.
  * @param towards the address of a host in the same network
  */
 export async function ownAddress(towards: string = ELSEWHERE): Promise<string> {

@@ -27,8 +27,8 @@ export function appSubject({ name }: Pick<Host, 'name'>): Subject {
 }
 
 /**
- * etcd refuses connections from addresses that are not in the certificate. So the certificate contains all addresses
- * of this host.
+ * etcd refuses connections from a peer whose source address is not in the peer's certificate. So the certificate
+ * contains all addresses of this host.
  */
 function databaseSubject({ name, address }: Host): Subject {
   const names = [address, ...ownAddresses(), '127.0.0.1', 'localhost', name, hostname()];

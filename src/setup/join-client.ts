@@ -20,8 +20,8 @@ export interface Identity {
 }
 
 /**
- * Asks a database host for its CA certificate, and compares that certificate with the fingerprint in the token. So the
- * secret of the token is never sent to a server outside the cluster.
+ * Asks a database host for its CA certificate, and compares that certificate with the fingerprint in the token of `pgcm
+ * join`. So the secret of the token is never sent to a server outside the cluster.
  * @throws PgcmError `unavailable`, or `refused` if the host belongs to another cluster
  */
 export async function findAuthority(host: string, token: Token, signal: AbortSignal): Promise<string> {
@@ -81,7 +81,8 @@ function post(
 ): Promise<{ readonly status: number; readonly text: string }> {
   const tls: ConnectionOptions = {
     ...identity,
-    // An application host has a certificate of the same authority, but must not receive tokens.
+    // Send the token only to a database host. Checking the CA is not enough, because the same CA signs the certificates
+    // of application hosts.
     checkServerIdentity: (_host, { subject }) =>
       [subject.CN].flat().includes(DATABASE_HOST) ? undefined : new Error('this is not a database host'),
   };

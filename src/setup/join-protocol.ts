@@ -4,7 +4,7 @@ import { clusterSecrets } from './cluster-secrets.js';
 const pem = z.string().max(10_000).startsWith('-----BEGIN ');
 const name = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/);
 const version = z.string().regex(/^[\d.]+$/);
-/** The members of etcd. This list is empty if the administrator has set up etcd. */
+/** The client URLs of etcd. Empty if the cluster uses an external etcd, which pgcm did not create. */
 const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
 
 /** What a new host sends to `/join`. */

@@ -139,7 +139,7 @@ async function configurationFiles(configFile: string): Promise<DatabaseAnswer['f
   return Object.fromEntries(await Promise.all(read));
 }
 
-/** A physical copy needs the same major version. An older etcd cannot join a newer one. */
+/** A standby needs the primary's major version of PostgreSQL. An older etcd cannot join a newer one. */
 function requireVersions(
   { secrets, etcdVersion, isExternalEtcd }: JoinServiceOptions,
   { name, postgres, etcd }: Extract<JoinRequest, { kind: 'database' }>,
@@ -188,8 +188,7 @@ async function renew(
 }
 
 /**
- * The addresses of all etcd members that have started at least once. The list is empty if the administrator has set up
- * etcd.
+ * The addresses of all etcd members that have started at least once. The list is empty for an external etcd.
  */
 async function endpointsOf(
   { etcd, isExternalEtcd }: JoinServiceOptions,

@@ -30,12 +30,13 @@ async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advic
   throw new PgcmError('refused', `${name} is the primary of the cluster. ${advice}`);
 }
 
-/** Removes a host from all lists in etcd, and from the members of etcd itself. */
+/** Deletes the member and proxy entries of a host in etcd. Also removes the host from the etcd cluster. */
 async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): Promise<void> {
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const admin = new EtcdAdmin(etcd);
   if (!isExternalEtcd) await admin.removeUser(appHost(name), signal);
-  // Delete the registration of the proxy. A running proxy could otherwise keep it alive, even without its etcd user.
+  // Delete the registration of the proxy. A running proxy could otherwise keep renewing its lease, even without its
+  // etcd user.
   await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
   await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
   if (isExternalEtcd) return;
@@ -91,7 +92,7 @@ export function leaveSteps(given: Departure, data: string, system: System): read
     {
       what: 'remove this host from etcd',
       run: async () => {
-        // If the leader is removed, etcd accepts no writes for some seconds.
+        // Move the etcd leadership to another host first. Removing the leader would block etcd writes for some seconds.
         if (!isExternalEtcd) await etcd.leadElsewhere(signal);
         await forget(given);
         if (isExternalEtcd) return;

@@ -11,14 +11,14 @@ export const places = {
   cert: `${folder}/tls/host.crt`,
   key: `${folder}/tls/host.key`,
   /**
-   * A copy of that certificate, for PostgreSQL and PgBouncer. PostgreSQL accepts only a key that belongs to its own
-   * user.
+   * Copies of host.crt and host.key, for PostgreSQL and PgBouncer. PostgreSQL accepts only a key that belongs to its
+   * own user.
    */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,
   /** Settings of PostgreSQL for this host only. postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
-  /** With this password, members connect to each other. */
+  /** The password of the role `replicator`, with which standbys connect to the primary. */
   standbyPassfile: `${folder}/standby.pgpass`,
   proxyPassword: `${folder}/proxy-password`,
   bouncerPassword: `${folder}/pgbouncer-password`,

@@ -4,7 +4,7 @@ import { monotonic } from '../util/clock.js';
 import { abortError, sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 
-/** A part of an installation. It is safe to repeat a step: it changes only what is not right yet. */
+/** A part of an installation. It is safe to repeat a step: it skips work that is already done. */
 export interface Step {
   /** What the step does, for example `start etcd`. */
   readonly what: string;

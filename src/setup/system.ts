@@ -65,8 +65,8 @@ export class System {
   }
 
   /**
-   * Replaces a file atomically. Its folder is created if it is missing. The folder may belong to another user, who could
-   * put links there. So this method never changes the target of a link.
+   * Replaces a file atomically. Its folder is created if it is missing. This method never writes through a symbolic
+   * link, because another user may own the folder and could point a link at one of root's files.
    * @returns whether the content has changed
    */
   async write(path: string, content: string, access: Access): Promise<boolean> {

@@ -6,7 +6,7 @@ import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { fingerprintOf } from './certificates.js';
 
-/** A token has three parts. These are their lengths in bytes. */
+/** A token lets a host join the cluster (`pgcm join --token`). These are the lengths of its three parts in bytes. */
 const ID = 8;
 const SECRET = 16;
 const FINGERPRINT = 16;
@@ -17,7 +17,7 @@ const VALID: Milliseconds = 3_600_000;
 export interface Token {
   readonly id: string;
   readonly secret: string;
-  /** Identifies the certificate authority of the cluster. So the new host notices if another server answers. */
+  /** Identifies the certificate authority of the cluster. The new host uses it to detect an impostor. */
   readonly fingerprint: Buffer;
 }
 

@@ -8,7 +8,7 @@ import { runUntil } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import { planOf, type SwitchoverContext } from './context.js';
 
-/** `pgcm failover` waits this much longer than a proxy does. So the proxy gives up first and reports the reason. */
+/** Added to the timeout of the proxies, so that a proxy times out before `pgcm failover` and can report why. */
 const GRACE: Milliseconds = 1_000;
 
 /**
@@ -63,8 +63,8 @@ function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean
 
 /**
  * Waits until the proxies report that they have resumed their clients. This includes every proxy that may have paused.
- * @param revision the etcd revision of the primary's address. Each proxy must use this revision or a newer one.
- *   Undefined: any revision
+ * @param revision the etcd revision at which the primary's address was written. Also waits until each proxy has applied
+ * this revision or a newer one. If undefined, the address is not checked.
  * @throws PgcmError `timed-out` with the ids of the proxies that did not report in time
  */
 export async function untilProxiesRun(

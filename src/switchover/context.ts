@@ -31,7 +31,7 @@ export interface SwitchoverOptions extends CheckOptions {
   readonly resumeTimeout: Milliseconds;
   /** How long the cluster manager may take to accept a request to move the primary, or to remove that request. */
   readonly moveTimeout: Milliseconds;
-  /** How long the target may take to become a primary that accepts writes. */
+  /** How long the chosen standby (the target) may take to be promoted and accept writes. */
   readonly promoteTimeout: Milliseconds;
   /** `skip`: pgcm does not bring the old primary back as a standby. */
   readonly rejoinTimeout: Milliseconds | 'skip';
@@ -63,9 +63,9 @@ export type Move =
 export interface Pausing {
   /** When pgcm began to pause the clients, on the monotonic clock. */
   readonly since: Milliseconds;
-  /** The published address of the primary before the move. */
+  /** The address of the primary in etcd before the move. */
   readonly from: Route;
-  /** Nodes that have PgBouncers but no registered proxy. supervise pauses these PgBouncers. */
+  /** Nodes that have PgBouncers but no registered proxy. `pgcm supervise` pauses these PgBouncers. */
   readonly byRpc: readonly NodeApi[];
   /** The ids of all proxies that may have paused their clients. */
   readonly proxies: ReadonlySet<string>;
@@ -78,7 +78,7 @@ export interface Plan {
   readonly primary: string;
   readonly timeline: number;
   readonly target: string;
-  /** The published address of the target. Undefined: etcd has no address of the target. */
+  /** The address of the future primary, as stored in etcd. Undefined if etcd has none. */
   readonly targetAddress: Address | undefined;
   /**
    * Proxies and nodes that do not work properly. With --force, the primary moves even if their clients are not paused.
@@ -98,7 +98,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   plan: Plan | undefined;
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
-  /** Set by the step `pause` before clients wait. Closed at the end of the run. */
+  /** Watches on etcd. The step `pause` opens them before it pauses clients. They stay open until the run ends. */
   watched: { readonly proxies: Watched<ProxyListing>; readonly route: Watched<RouteReading> } | undefined;
   /** Set by the step `pause` before the first PgBouncer is paused. */
   pausing: Pausing | undefined;

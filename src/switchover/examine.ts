@@ -14,14 +14,16 @@ import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
 
 /**
  * The time limit for inspecting a node. An inspection may take about 2 s longer than a health check, because it has to
- * find out whether a walsender is stale. Normally, no client waits during an inspection.
+ * find out whether a walsender has lost its standby. Clients are normally not paused yet, so they do not notice this
+ * delay.
  */
 export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
   return healthCheckTimeout + 3_000;
 }
 
 /**
- * Observes the cluster once. Stores the facts, the findings and the plan in `context`.
+ * Reads the state of the cluster once. Stores in `context` this state (`facts`), the problems in it (`findings`), and
+ * the old and the new primary (`plan`).
  * @returns the findings that prevent the run
  */
 export async function examine(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {

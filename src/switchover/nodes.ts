@@ -21,7 +21,7 @@ export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   return node.api;
 }
 
-/** All APIs. The APIs of the given members come first. */
+/** Returns the API clients of all nodes. Those of the given members come first. */
 export function apisFirst(
   { apis, facts }: SwitchoverContext,
   ...members: readonly string[]
@@ -33,8 +33,8 @@ export function apisFirst(
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Repeats a request as long as its error is `unavailable`. For example, a supervise that restarts answers again within
- * a second. Use this function only for requests that are safe to repeat.
+ * Repeats a request as long as its error is `unavailable`. For example, `pgcm supervise` answers again within a second
+ * after a restart. Use this function only for requests that are safe to repeat.
  * @param signal ends the retries. The last error is then thrown.
  */
 export async function insist<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {

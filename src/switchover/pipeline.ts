@@ -13,7 +13,7 @@ export interface Undo<C> {
   readonly describe: (context: C) => string;
   /** The undo has a deadline of its own, because the step may have used up its time. */
   readonly timeout: (context: C) => Milliseconds;
-  /** This undo releases clients, so it runs before every other undo. */
+  /** Set if this undo resumes paused clients. It then runs before every other undo. */
   readonly clientsFirst?: true;
   run(context: C, signal: AbortSignal): Promise<void>;
 }
@@ -28,18 +28,18 @@ export interface Step<C> {
    */
   readonly undo?: Undo<C>;
   /**
-   * If this step does the work of an undo, this is the name of that undo. Once this step has begun, that undo no longer
-   * runs at the end.
+   * The name of an undo that this step replaces. For example, a successful run resumes the clients in a regular step.
+   * Once that step has begun, the undo `release` is no longer needed, and does not run.
    */
   readonly undoes?: string;
   /**
-   * This step only checks the cluster or takes the lock. If the step fails with `refused` or `lock-held`, the outcome
-   * of the run is `refused`.
+   * Set if this step only checks the cluster or takes the lock. If the step fails with `refused` or `lock-held`, the
+   * outcome of the run is `refused`.
    */
   readonly refuses?: true;
   /**
-   * This step comes after the move, when the run can no longer be undone. So an interrupt does not end this step.
-   * If this step fails, the next steps still run, and the outcome of the run is `cleanup-left`.
+   * Set if this step runs after the primary has moved, when the run can no longer be undone. So an interrupt does not
+   * end this step. If this step fails, the next steps still run, and the outcome of the run is `cleanup-left`.
    */
   readonly cleanup?: true;
   /**
@@ -47,7 +47,7 @@ export interface Step<C> {
    * can tell the user how long the run may still take.
    */
   readonly timeout?: (context: C) => Milliseconds;
-  /** @param signal aborted by an interrupt or by the loss of the lock, but not if this step is a clean-up */
+  /** @param signal is aborted by Ctrl-C or by the loss of the lock. It is never aborted if `cleanup` is set. */
   run(context: C, signal: AbortSignal): Promise<void>;
 }
 
@@ -68,7 +68,7 @@ export function bounded<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): 
   };
 }
 
-/** A step that runs the undo of an earlier step, as a regular part of a successful run. */
+/** Turns the undo of a step into a regular step. For example, a successful run must also end the pause. */
 export function undoing<C>({ name, undo }: Step<C>): Step<C> {
   if (undo === undefined) throw new PgcmError('internal', `the step ${name} has no undo`);
   return bounded({

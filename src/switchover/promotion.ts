@@ -13,8 +13,8 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * pgcm already probes the target (the future primary) before its address is published. The target answers such a probe
- * when it is promoted, or after this time.
+ * pgcm asks the target (the future primary) whether it accepts writes, even before etcd names it as primary. The target
+ * delays its answer to this probe until it is promoted, but at most for this long.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
@@ -22,7 +22,7 @@ const EARLY_INTERVAL: Milliseconds = 30;
 /** A successful probe stays valid for this long, so pgcm does not have to repeat it. */
 const FRESH: Milliseconds = 500;
 
-/** Waits until the target is published as primary and reports that it accepts writes. @returns the new route */
+/** Waits until etcd names the target as primary, and the target accepts writes. @returns the new entry in etcd */
 export async function untilPrimary(
   context: SwitchoverContext,
   target: Located,
@@ -48,8 +48,8 @@ export async function untilPrimary(
 
 /**
  * Probes the target during its promotion. When the new address is published, pgcm usually knows already that the target
- * accepts writes. So clients continue some milliseconds earlier. The probes also tell the target's supervise to expect
- * a promotion, so that supervise notices the promotion sooner.
+ * accepts writes. So clients continue some milliseconds earlier. The probes also tell `pgcm supervise` on the target to
+ * expect a promotion, so that it notices the promotion sooner.
  */
 class TargetProber {
   readonly #context: SwitchoverContext;

@@ -18,7 +18,7 @@ import { rejoin } from './steps/rejoin.js';
 /**
  * The steps of a failover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
  * earlier step fails, pgcm undoes every step that has begun. The undo actions are `release`, `unmigrate` and `unlock`.
- * In a successful run, they are regular steps.
+ * A successful run needs these actions too, so `undoing()` adds them to the list as regular steps.
  */
 export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   check,

@@ -3,7 +3,8 @@ import { abortError, runWithDeadline } from '../util/deadline.js';
 import { Latest } from '../util/latest.js';
 
 /**
- * A value in etcd that is watched. Opening a watch takes two round trips to etcd, so pgcm opens it before clients wait.
+ * Watches a value in etcd. Opening a watch takes two round trips, so a switchover opens its watches before it pauses
+ * clients.
  */
 export class Watched<T> {
   readonly #what: string;

@@ -19,7 +19,7 @@ export interface Reply {
 export type Page = (query: URLSearchParams) => Reply | Promise<Reply>;
 
 export interface HttpServerOptions {
-  /** http-address, for messages. */
+  /** The value of the option http-address. Used only in messages. */
   readonly address: string;
   /** Undefined: all addresses of this machine. */
   readonly host: string | undefined;

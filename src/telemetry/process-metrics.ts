@@ -32,13 +32,14 @@ export function processMetrics(version: string, vitals: Vitals): readonly Metric
 export interface Source {
   readonly name: string;
   /**
-   * When the source last answered, on the monotonic clock. Undefined: it never answered. For the source `pgbouncer` of
-   * `pgcm proxy`, this is the last time when every PgBouncer pointed to the published address of the primary.
+   * When the source (for example etcd or PostgreSQL) last answered, on the monotonic clock. Undefined: it never
+   * answered. For the source `pgbouncer` of `pgcm proxy`, this is the last time when every PgBouncer pointed to the
+   * primary that etcd names.
    */
   readonly heardAt: () => Milliseconds | undefined;
 }
 
-/** @param read the certificates of this process, by the names of their options */
+/** @param read returns the certificates of this process, each with the name of the option that configures it */
 export function certificateMetric(
   read: () => readonly { readonly name: string; readonly expires: Date | undefined }[],
 ): Metric {

@@ -19,8 +19,8 @@ export interface Translation {
 }
 
 /**
- * The pattern for comments comes first, because a comment may contain any text. In Handlebars, a backslash before `{{`
- * is an escape.
+ * Matches each `{{...}}`. The pattern for comments comes first, because a comment may contain any text. In Handlebars,
+ * a backslash before `{{` is an escape.
  */
 const MUSTACHE =
   /(?<escape>\\?)(?<all>\{\{(?:!--[^]*?--~?\}\}|~!--[^]*?--~?\}\}|[-~]?\s*\/\*[^]*?\*\/\s*[-~]?\}\}|(?<body>[^]*?)\}\}))/g;
@@ -30,8 +30,8 @@ const GO_WORDS =
 
 /**
  * Translates the placeholders and comments of Go's text/template into the syntax of Handlebars. Templates that were
- * written for pgsql-cluster-manager contain placeholders such as `{{.Host}}` or `{{- .Host -}}`. Everything else stays
- * unchanged.
+ * written for pgsql-cluster-manager, the predecessor of pgcm, contain placeholders such as `{{.Host}}` or `{{- .Host
+ * -}}`. Everything else stays unchanged.
  */
 export function fromGoTemplate(text: string): Translation {
   let hasGoComment = false;

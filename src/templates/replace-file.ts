@@ -59,8 +59,8 @@ export interface Replacing {
  * new content, even after a power loss. For this, pgcm writes a temporary file in the same folder, flushes it to the
  * disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
  *
- * In a switchover, clients wait for this write. The machine is busy then, and asynchronous calls are slow. So only the
- * calls that hang when the disk hangs are asynchronous.
+ * Most calls here are synchronous, because that is faster on a busy machine, and paused clients wait for this write
+ * during a switchover. Only calls that could block on a stalled disk are asynchronous.
  *
  * @param signal checked before the rename, so that an aborted call changes nothing later
  * @throws PgcmError `unavailable` if the file could not be replaced, or if a step after the replacement failed

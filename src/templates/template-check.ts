@@ -151,7 +151,7 @@ function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk):
     shape = shape?.kind === 'fields' && Object.hasOwn(shape.fields, part) ? shape.fields[part] : undefined;
     key = `${key}.${part}`;
   }
-  // An object itself has no value. But an optional object can be checked with #if.
+  // A path may end at an object only if that object is optional, as in {{#if Sync}}.
   if (shape === undefined || (shape.kind === 'fields' && shape.optional !== true)) throw unknown();
   used.add(path.original);
   if (at === 0 && parts[0] !== undefined) used.add(parts[0]);

@@ -39,7 +39,7 @@ export class TemplateFile {
 
   /** @returns why the file on the disk cannot be used; undefined: it is used */
   async refresh(signal: AbortSignal): Promise<string | undefined> {
-    // Clients may be waiting, so an unchanged file is not read again.
+    // Do not read an unchanged file again. During a switchover, that would make paused clients wait longer.
     const stamp = stampOf(this.#options.path);
     if (stamp !== undefined && stamp === this.#source.stamp) return undefined;
     try {

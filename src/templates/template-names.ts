@@ -1,7 +1,7 @@
 import { parseAddress, type Address } from '../domain/address.js';
 import type { RouteView, ViewedMember } from '../domain/route-view.js';
 
-/** What a name stands for: a text, a list for #each, or an object with names of its own. */
+/** The type of a template variable: a text, a list for #each, or an object with fields. */
 export type Shape = (
   | { readonly kind: 'text' }
   | { readonly kind: 'list'; readonly item: Shape }

@@ -14,7 +14,8 @@ export interface Template {
 
 /**
  * Compiles a template. `{{Host}}` is the address of the primary. `{{host}}` means the same, and so does `{{.Host}}`,
- * which templates of pgsql-cluster-manager contain. For the other names see template-names.ts. Nothing is HTML-escaped.
+ * the form used by pgsql-cluster-manager (the predecessor of pgcm). For the other names see template-names.ts. Nothing
+ * is HTML-escaped.
  *
  * @param name the file, for messages
  * @throws PgcmError `bad-template` as `FILE:LINE:COLUMN: why`
@@ -67,8 +68,8 @@ function position(text: string, offset: number): { line: number; column: number 
 }
 
 /**
- * An error in the tree, such as `{{#if x}}...{{/each}}`, contains its position. After a syntax error, only the lexer
- * knows the position.
+ * Finds the line and column of a Handlebars error. An error about mismatched blocks, such as `{{#if x}}...{{/each}}`,
+ * contains its position. After a syntax error, only the lexer knows the position.
  */
 function parseErrorPosition(error: unknown): { line: number; column: number } {
   const own = error as { lineNumber?: number; column?: number };

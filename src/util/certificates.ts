@@ -46,7 +46,7 @@ export class Certificates implements Pem, Service {
   }
 
   /**
-   * @param options the options with the paths, for messages: `api-tls-*`
+   * @param options the name of the group of options, such as `api-tls-*`. Used in messages.
    * @throws PgcmError `usage` if a file cannot be read, or the key does not match the certificate
    */
   static async open(

@@ -45,7 +45,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
     const child = spawn(file, args, { stdio: [stdin, 'pipe', 'pipe'], detached: true });
     // A program may end before it has read everything.
     child.stdin?.on('error', () => undefined).end(options.input);
-    // Without free file descriptors there are no pipes, although the types say otherwise.
+    // If this process has run out of file descriptors, the pipes are undefined. Node's types do not show this.
     const pipes: Partial<Record<'stdout' | 'stderr', Readable | null>> = child;
     let ended: PgcmError | undefined;
     const settle = (finish: () => void): void => {

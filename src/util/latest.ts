@@ -1,6 +1,6 @@
 import { timerSpan } from './clock.js';
 
-/** A value that changes. Readers can wait for the next change. A reader that was busy finds the newest value. */
+/** A value that changes. Readers can wait for the next change. A slow reader sees only the newest value. */
 export class Latest<T> {
   #value: T;
   #waiting: (() => void)[] = [];
@@ -43,7 +43,7 @@ export function anyChanged(
   signal: AbortSignal,
   ms?: number,
 ): Promise<'changed' | 'timed-out' | 'aborted'> {
-  // All listeners are removed at the end, because a daemon calls this for years.
+  // All listeners are removed at the end, because they would otherwise pile up in a long-running daemon.
   if (signal.aborted) return Promise.resolve('aborted');
   return new Promise((resolve) => {
     const done = (how: 'changed' | 'timed-out' | 'aborted'): void => {

@@ -14,7 +14,7 @@ export class LogOnce {
     return true;
   }
 
-  /** Call this when the subject works. @returns whether it had a problem before */
+  /** Forgets the problems of `subject`. Call this after a success. @returns whether there were any problems */
   settle(subject: string): boolean {
     return this.#logged.delete(subject);
   }

@@ -3,8 +3,8 @@ import { setFlagsFromString } from 'node:v8';
 const DEFAULT_GROWTH = 2;
 
 /**
- * Loads modules without letting V8's space for young objects grow. Otherwise this space would grow to 32 MB and never
- * shrink, because the objects of loaded modules are never freed.
+ * Loads modules without letting the young generation of V8's heap grow. Otherwise this space would grow to 32 MB and
+ * never shrink, because the objects of loaded modules are never freed.
  *
  * @param span With `for-good`, the space also stays small after the modules are loaded. This costs a fraction of a
  * millisecond for each megabyte that the process allocates.

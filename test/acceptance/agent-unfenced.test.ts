@@ -77,7 +77,7 @@ describe("pgcm's own resource agent without fencing", () => {
     });
     assert.ok(
       [primary, sync].includes(await cluster.primary()),
-      `${third} was promoted, although the record in etcd did not allow this`,
+      `${third} was promoted, although etcd did not list it as safe to promote`,
     );
   });
 });

@@ -97,7 +97,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
     await whole();
   });
 
-  it('after the record of who may be promoted was deleted, no member is promoted until pgcm adopt writes a new record', async () => {
+  it('if etcd loses the list of promotable members, nobody is promoted until pgcm adopt recreates it', async () => {
     const primary = await cluster.primary();
     const others = cluster.nodes.filter((node) => node !== primary);
     await cluster.etcdctl('del', '/pgcm/entitlement');

@@ -25,7 +25,7 @@ describe('pgcm cleanup on a real cluster', () => {
   const requested = (): Promise<string> =>
     cluster.etcdctl('get', '--print-value-only', '/pgcm/failover/request');
 
-  /** Whether a new statement through this PgBouncer is answered soon. */
+  /** Whether a new statement through this PgBouncer is answered within 2 s. */
   const runs = async (bouncer: string): Promise<boolean> => {
     const url = `host=${bouncer} port=6432 dbname=app user=app connect_timeout=5`;
     const { status } = await cluster.run('client01', 'timeout', '2', 'psql', '-XAtc', 'select 1', url);

@@ -32,8 +32,8 @@ export class Cluster {
 
   /**
    * @param name the name of the playground. Each test file uses a different name.
-   * @param options By default, pgcm runs PostgreSQL. This cluster starts faster than the others, and needs less CPU
-   * time. If a resource agent is chosen, the cluster manager is Pacemaker.
+   * @param options By default, pgcm runs PostgreSQL. That starts faster than Pacemaker or Patroni, and needs less CPU
+   * time. If `agent` is set, Pacemaker runs PostgreSQL with that resource agent.
    */
   static async up(name: string, options: UpOptions = {}): Promise<Cluster> {
     const cluster = options.agent === undefined ? 'native' : 'pacemaker';
@@ -105,8 +105,8 @@ export class Cluster {
   }
 
   /**
-   * Writes the route, which is the address of the primary in etcd. A large value must go to etcdctl through stdin, but
-   * an empty value must be an argument.
+   * Writes the route, which is the address of the primary in etcd. A large value goes to etcdctl through stdin, because
+   * it does not fit into an argument. Other values are arguments, because etcdctl refuses an empty stdin.
    */
   async putKey(value: string): Promise<void> {
     const put = ['env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, 'put', '--', '/master'];
@@ -132,8 +132,8 @@ export class Cluster {
   }
 
   /**
-   * Waits until the cluster manager reports a primary. With the stock agent, the cluster manager reports a new primary
-   * only some time after the promotion.
+   * Waits until the cluster manager reports a primary. With its stock pgsql resource agent, Pacemaker reports a new
+   * primary only some time after the promotion.
    */
   async primary(): Promise<string> {
     let primary: string | undefined;
@@ -196,7 +196,10 @@ export class Cluster {
     );
   }
 
-  /** Starts a demoted primary again if the stock agent has left it down. Then waits until the cluster is healthy. */
+  /**
+   * Starts the old primary if Pacemaker's stock pgsql agent has left it stopped. Then waits until the cluster is
+   * healthy.
+   */
   async heal(): Promise<void> {
     await rejoin(this.playground);
     await eventually(async () => (await missingInCluster(this.playground)) === undefined, {

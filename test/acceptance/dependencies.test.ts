@@ -5,7 +5,7 @@ import { Cluster } from './cluster.js';
 
 export const onlyInFullRun = 'it tests ten failures one after another, which takes a minute';
 
-/** When a dependency works again, the daemon must also work correctly again within this time. */
+/** After etcd or PgBouncer is back, `pgcm proxy` and `pgcm supervise` must recover within this time. */
 const RIGHT_AGAIN = { limit: 5_000, every: 50, what: 'the daemon works correctly again' };
 
 const INI = '/etc/pgbouncer/pgbouncer.ini';
@@ -112,7 +112,7 @@ describe('a daemon whose dependency fails', () => {
     await assertStayedUp();
   });
 
-  it('while all of etcd is down, clients keep their route, and supervise can repair the route afterwards', async () => {
+  it('while etcd is down, clients still reach the primary; later, supervise restores a deleted route', async () => {
     const mark = await cluster.logMark('app01', 'pgcm-proxy');
     for (const name of cluster.nodes) await cluster.service(name, 'stop', 'etcd');
     await eventually(

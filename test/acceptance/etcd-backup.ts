@@ -12,7 +12,7 @@ export async function backUpEtcd(cluster: Cluster, node: string): Promise<EtcdBa
   return cluster.output(node, 'sh', '-ec', script);
 }
 
-/** Restores the backup as an administrator would, with the old member names and the old token of the etcd cluster. */
+/** Restores the backup as an administrator would, with the old member names and the old --initial-cluster-token. */
 export async function restoreEtcd(cluster: Cluster, backup: EtcdBackup): Promise<void> {
   await Promise.all(cluster.nodes.map((node) => cluster.service(node, 'stop', 'etcd')));
   const script = `base64 -d | gunzip >${FILE}

@@ -15,9 +15,10 @@ const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
 /** The pause between two statements of a client during the outage. */
 const statementEveryMs = 1_000;
 /**
- * How long the daemons may take after the outage to register in etcd, and to apply a new route. Normally, they need
- * less than 2 s. The test prints how long they needed. This limit is higher, so that the test does not fail on a busy
- * machine. But the test fails if the daemons wait much longer than 500 ms between two attempts to reach etcd.
+ * How long the daemons may take after the outage to register in etcd, and to apply a new route (the address of the
+ * primary in etcd). Normally, they need less than 2 s. The test prints how long they needed. This limit is higher, so
+ * that the test does not fail on a busy machine. But the test fails if the daemons wait much longer than 500 ms between
+ * two attempts to reach etcd.
  */
 const convergedWithinMs = 5_000;
 /**

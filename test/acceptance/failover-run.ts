@@ -72,8 +72,7 @@ export class FailoverRun {
   }
 
   /**
-   * Continues pgcm after SIGSTOP. Also continues nsenter, which started pgcm on the host, and which stops together with
-   * pgcm.
+   * Sends SIGCONT to pgcm and to its parent, nsenter. When pgcm gets SIGSTOP, nsenter suspends itself too.
    */
   thaw(): void {
     if (this.child.pid !== undefined && !this.ended) signalIfThere(this.child.pid, 'SIGCONT');

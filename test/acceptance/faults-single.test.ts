@@ -116,7 +116,7 @@ describe('switchovers with problems', () => {
       assert.equal(await cluster.timeline(roles.target), timeline);
       assert.equal(await cluster.hasMoveRequest(), false);
 
-      // Without a standby that can be promoted, supervise would refuse a move for another reason.
+      // Wait for a healthy standby, so that the expired lock is the only reason to refuse the requests below.
       await cluster.heal();
       // Every supervise must now refuse requests of the frozen switchover. Test this on the node that stayed a standby.
       const mandate = mandateOf(frozen.run);

@@ -7,8 +7,9 @@ import { Cluster } from './cluster.js';
 
 export const onlyInFullRun = 'it takes eight minutes';
 
-// Each case kills or freezes one process in one step of a switchover. Together with the cases in pacemaker-faults, these
-// cases include every process and every step. `npm run test:faults` runs all combinations of process, signal and step.
+// Each case kills or freezes one process in one step of a switchover. This file and pacemaker-faults.test.ts together
+// cover each process and each step at least once. `npm run test:faults` runs all combinations of process, signal and
+// step.
 
 describe('a process is killed or frozen during a switchover', () => {
   let arena: Arena | undefined;

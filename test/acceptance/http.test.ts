@@ -134,7 +134,7 @@ describe('health checks and metrics on a real cluster', () => {
     const primary = await cluster.primary();
     for (const node of cluster.nodes) await cluster.service(node, 'stop', 'etcd');
     try {
-      // After 5 s without an answer, supervise no longer relies on what etcd said.
+      // Wait for 6 s, because supervise trusts its cached data from etcd for 5 s.
       await eventually(
         async () => ((await metric(primary, SUPERVISE, 'pgcm_source_age_seconds{source="etcd"}')) ?? 0) > 6,
         {
@@ -164,7 +164,7 @@ describe('health checks and metrics on a real cluster', () => {
     await sql(third, 'select pg_wal_replay_pause()');
     try {
       await sql(primary, 'create table behind as select generate_series(1, 20000) as n');
-      // On a busy machine, the answers may be late. Until then, all three requests get 503.
+      // Retry, because on a busy machine supervise may lack fresh data for a while. Then all three requests get 503.
       const isBehindForSome = async (): Promise<boolean> => {
         const strict = await ask(third, SUPERVISE, '/replica?lag=100kB');
         const others = await Promise.all(

@@ -183,7 +183,7 @@ describe('the installation that the README describes', () => {
   });
 });
 
-it('pgcm init takes over the database of Debian, and uses an existing etcd and an existing certificate authority', async () => {
+it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and certificate authority', async () => {
   const file = await debianPackage();
   const hosts = await Hosts.create({ name: 't-existing' });
   const long = { timeoutMs: 200_000 };
@@ -203,7 +203,7 @@ it('pgcm init takes over the database of Debian, and uses an existing etcd and a
     const init = `pgcm init --existing ${data} ${etcd}`;
     await hosts.check('pg01', 'bash -es', { input: ownEtcd + ownAuthority });
 
-    // Only an administrator may restart this database.
+    // The database needs a restart, which pgcm init leaves to the administrator. It fails and prints the command.
     const refused = await hosts.run('pg01', init);
     assert.notEqual(refused.status, 0);
     const [, remedy = ''] = /restarts PostgreSQL: (.+)/.exec(refused.stderr) ?? [];

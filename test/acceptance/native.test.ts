@@ -63,7 +63,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     assert.equal(await cluster.primary(), primary);
   });
 
-  it('pgcm create stops Debian from starting the database that pgcm runs', async () => {
+  it('after pgcm create, pg_ctlcluster refuses to restart the database that pgcm runs', async () => {
     const before = await postmaster('pg01');
     const { version } = cluster.playground.postgres;
     const { status, stderr } = await cluster.run('pg01', 'pg_ctlcluster', version, 'main', 'restart');

@@ -8,8 +8,8 @@ import { Session } from './session.js';
 
 export const onlyInFullRun = 'a faster contract test already uses a real HAProxy';
 
-// In these tests, app01 also runs HAProxy, with the template that pgcm ships. The PgBouncer of app01 also has the
-// read-only database from the PgBouncer template that pgcm ships.
+// In these tests, app01 also runs HAProxy, with the template that pgcm ships. The PgBouncer of app01 has an extra
+// database, app_ro, which connects to a standby (see templates/pgbouncer.ini.template).
 
 const BLOCK = `
 [[output]]

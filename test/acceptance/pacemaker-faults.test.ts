@@ -96,11 +96,11 @@ describe('failures in a cluster with Pacemaker', () => {
     ['crm_mon prints invalid XML', 'crm_mon', 'echo "<pacemaker"', /no complete XML/],
     ['corosync-cfgtool fails', 'corosync-cfgtool', 'echo broken >&2; exit 1', /corosync-cfgtool.*broken/],
   ] as const) {
-    it(`${what}: supervise logs the problem, keeps the route, and can repair the route afterwards`, async () => {
+    it(`${what}: supervise logs the problem, keeps the primary's address in etcd, and recovers`, async () => {
       const primary = await cluster.primary();
       const mark = await cluster.logMark(primary, 'pgcm-supervise');
       const restore = await replace(primary, program, script);
-      // A running supervise already knows the addresses, so it notices this problem only after a restart.
+      // supervise caches the node addresses from corosync-cfgtool. Restart supervise, so that it calls the tool again.
       if (program === 'corosync-cfgtool') await cluster.service(primary, 'restart', 'pgcm-supervise');
       const pid = await cluster.pid(primary, 'pgcm-supervise');
       // Stop supervise on the other nodes, because they would repair the route, too.
@@ -128,7 +128,7 @@ describe('failures in a cluster with Pacemaker', () => {
     });
   }
 
-  it('a node that is cut off does not change the route, and logs that it has no quorum', async () => {
+  it('a node that is cut off does not change the primary address in etcd, and logs that it has no quorum', async () => {
     const primary = await cluster.primary();
     const node = cluster.nodes.find((name) => name !== primary) ?? '';
     const mark = await cluster.logMark(node, 'pgcm-supervise');

@@ -69,7 +69,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     const withMap = (view: ClusterView): ClusterView => ({ ...view, addresses: new Map(view.addresses) });
     return {
       name: 'pacemaker',
-      // `follow` must report at least this often. This is the limit of an adapter with the default options.
+      // With its default options, the adapter reports the state of the cluster at least this often.
       maxSilence: 7_000,
       localName: () => ask('localName'),
       look: async () => withMap(await ask('look')),

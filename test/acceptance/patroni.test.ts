@@ -50,7 +50,7 @@ describe('a cluster with Patroni', () => {
     assert.equal(
       await cluster.key(),
       cluster.addressOf(old),
-      'the route in etcd has changed, although pgcm is down',
+      'the address of the primary in etcd has changed, although pgcm is down',
     );
 
     for (const host of cluster.bouncers) {

@@ -202,7 +202,7 @@ test('two playgrounds run at the same time', async (t) => {
     assert.equal(command.output, '--name\n');
   });
 
-  await t.test('a host cannot change the machine', async () => {
+  await t.test('a simulated host cannot change the real machine', async () => {
     const { stdout } = await one.exec('pg01', ['cat', '/proc/mounts']);
     assert.doesNotMatch(stdout, /old-root/);
     assert.notEqual((await one.exec('pg01', ['sh', '-c', 'echo 1 >/proc/sys/kernel/sysrq'])).status, 0);
@@ -219,7 +219,7 @@ test('two playgrounds run at the same time', async (t) => {
 });
 
 /**
- * Whether pg02 reaches this host over the network. Nothing listens on the port, so the host must refuse the connection.
+ * Whether pg02 reaches this host over the network. The port is closed, so "connection refused" means yes.
  */
 async function reaches(playground: Playground, host: string): Promise<boolean> {
   const target = (await playground.hosts()).find(({ name }) => name === host)?.address ?? '';

@@ -4,7 +4,10 @@ import { join } from 'node:path';
 import { cacheRoot } from '../../playground/paths.js';
 import { findMarked } from '../../playground/processes.js';
 
-/** The parts of the machine that a playground must not change. Each part is a list of lines. */
+/**
+ * A snapshot of the real machine: its processes, mounts, network settings and so on, each as a list of lines. A
+ * playground must leave all of them unchanged.
+ */
 export type Machine = Readonly<Record<string, readonly string[]>>;
 
 /** Sysctls that change by themselves, for example counters and clocks. */

@@ -17,7 +17,7 @@ describe('pgcm failover on a real cluster', () => {
   const failover = (...args: string[]): Promise<FailoverRun> =>
     FailoverRun.start(cluster.playground, 'client01', ...args);
 
-  it('the route in etcd is the address of the primary, and every PgBouncer leads to the primary', async () => {
+  it('etcd contains the address of the primary, and every PgBouncer leads to the primary', async () => {
     const primary = cluster.addressOf(await cluster.primary());
     assert.equal(await cluster.key(), primary);
     for (const bouncer of cluster.bouncers)
@@ -59,7 +59,10 @@ describe('pgcm failover on a real cluster', () => {
       return status === 0;
     };
 
-    /** Holds the failover lock during `work`. As with pgsql-cluster-manager, the lock does not name its holder. */
+    /**
+     * Holds the failover lock during `work`. The value of the lock key is empty, because that is how
+     * pgsql-cluster-manager (the predecessor of pgcm) takes the lock.
+     */
     const withLock = async (work: () => Promise<void>): Promise<void> => {
       const granted = await cluster.etcdctl('lease', 'grant', '120');
       const [, lease = ''] = /^lease (\w+) granted/.exec(granted) ?? [];

@@ -41,7 +41,7 @@ test('no acknowledged row is lost in two minutes of random faults', async () => 
     assert.ok(Number(figures['faults']) >= 6 * options.minutes, JSON.stringify(figures));
     assert.ok(Number(figures['kinds']) > faultKinds.length / 2, JSON.stringify(figures));
     assert.ok(Number(figures['acknowledged']) > 1_000, JSON.stringify(figures));
-    // A failed run does not reach this line, so its evidence stays.
+    // A failed run does not reach this line, so its logs are kept.
     rmSync(folder, { recursive: true });
   } finally {
     await cluster.down();

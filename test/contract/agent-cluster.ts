@@ -19,7 +19,7 @@ const ROLES = [
   'CREATE TABLE t (who text);',
 ];
 
-/** The members of a cluster with Pacemaker, and a real etcd. The tests play the part of Pacemaker. */
+/** A cluster with a real etcd, for tests of pgcm's resource agent. The tests call the agent in place of Pacemaker. */
 export class AgentCluster {
   readonly native: NativeCluster;
   readonly members: readonly AgentMember[];
@@ -61,7 +61,7 @@ export class AgentCluster {
     await this.native.isComplete();
   }
 
-  /** Changes the record of who may be promoted. Also increases its counter, unless `change` contains a counter. */
+  /** Changes the etcd record of who may be promoted. Increments its version (`counter`), unless `change` sets it. */
   async put(change: Partial<Entitlement>): Promise<void> {
     const before = await this.native.record();
     if (before === undefined) throw new Error('there is no record of who may be promoted');

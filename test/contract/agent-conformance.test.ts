@@ -48,7 +48,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     const parser = new XMLParser({ ignoreAttributes: false, attributeNamePrefix: '' });
     const { parameter } = META_DATA.parse(parser.parse(stdout))['resource-agent'].parameters;
     const own = [...readFileSync(AGENT, 'utf8').matchAll(/parameter\('([a-z_]+)'/g)].map(([, name]) => name);
-    // pgcm supervise reads `rewind` and `rebuild`.
+    // The agent script does not read `rewind` and `rebuild` itself. It passes them on to pgcm supervise.
     assert.deepEqual(new Set(parameter.map(({ name }) => name)), new Set([...own, 'rewind', 'rebuild']));
     for (const { name, longdesc } of parameter) assert.ok(longdesc['#text'].length > 10, name);
   });
@@ -92,7 +92,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
   });
 
   describe('the parameters of the resource', () => {
-    it('may repeat options of pgcm, so that an old configuration of Pacemaker still works', async () => {
+    it('may duplicate pgcm options if the values match, so that old Pacemaker configurations still work', async () => {
       const etcd = cluster.native.etcd.endpoints.join(',');
       const all = {
         node_list: `pg01=${pg01.address}`,

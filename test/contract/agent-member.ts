@@ -104,7 +104,7 @@ export class AgentMember extends NativeMember {
     writeFileSync(join(this.folder, 'tools', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
-  /** The last value that pgcm has sent to Pacemaker since `forget()` was called. `score` is the promotion score. */
+  /** The last value that pgcm has set for this Pacemaker node attribute, since `forget()` was called. */
   sent(what: 'score' | 'state' | 'data-status'): string | undefined {
     const name = what === 'score' ? 'master-pgsql' : `pgsql-${what}`;
     const text = readFileSync(join(this.folder, 'calls'), 'utf8');
@@ -203,7 +203,10 @@ export class AgentMember extends NativeMember {
     });
   }
 
-  /** Finds the processes of PostgreSQL. The inherited method sees only those of the current user, here root. */
+  /**
+   * Finds the processes of PostgreSQL. The inherited method would miss them, because it lists only processes of the
+   * current user, and this test runs as root.
+   */
   override processes(): Promise<readonly DataProcess[]> {
     const pids = readdirSync('/proc').filter((name) => {
       try {

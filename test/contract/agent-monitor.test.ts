@@ -9,7 +9,11 @@ import { OCF, type AgentMember } from './agent-member.js';
 export const onlyInFullRun =
   'unit tests already check the scores, and the contract test `agent-promotion` checks the agent';
 
-/** The record of who may be promoted is a key in etcd. The score tells Pacemaker whom to promote: see scores.ts. */
+/**
+ * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
+ * highest score. The primary scores 1000 plus its timeline. A listed standby scores 100 while it streams, otherwise 90
+ * or 80. All other members score -INFINITY.
+ */
 describe('what Pacemaker learns about the members', () => {
   let cluster: AgentCluster;
   let pg01: AgentMember;
@@ -60,14 +64,14 @@ describe('what Pacemaker learns about the members', () => {
     for (const member of cluster.members) await member.sends('state', 'running');
   });
 
-  it('after a restart of Pacemaker, the unchanged values are sent again', async () => {
+  it('after a restart of Pacemaker, pgcm sends the score and the state again, even if they are unchanged', async () => {
     pg01.forget();
     await pg01.expect('monitor', OCF.runningPromoted, { CRM_meta_interval: '0' });
     await pg01.sends('score', '1002');
     await pg01.sends('state', 'running');
   });
 
-  it('the primary counts as the primary even if clients use all connections', async () => {
+  it('monitor still reports a running primary when max_connections is reached', async () => {
     const clients: Client[] = [];
     for (let failed = false; !failed;) {
       const client = pg01.client();

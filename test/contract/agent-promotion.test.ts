@@ -5,7 +5,10 @@ import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 import { Writer } from './native-writer.js';
 
-/** The tests play the part of Pacemaker: they call the agent as Pacemaker does in these situations. */
+/**
+ * The tests play the part of Pacemaker: they call pgcm's resource agent directly. pgcm gives each member a promotion
+ * score, and Pacemaker would promote the member with the highest score.
+ */
 describe('how Pacemaker replaces a primary', () => {
   let cluster: AgentCluster;
   let pg01: AgentMember;

@@ -8,7 +8,10 @@ export const onlyInFullRun = 'the contract tests `server-*` already check how pg
 
 const MORE = `SELECT count(pg_logical_emit_message(false, 'pgcm', repeat('x', 9000))) FROM generate_series(1, 20)`;
 
-/** The parameters `rewind` and `rebuild` of the resource decide how pgcm may repair the data of a member. */
+/**
+ * The parameters `rewind` and `rebuild` of the Pacemaker resource decide how pgcm may repair a member. `rewind` allows
+ * pg_rewind, and `rebuild` allows a new copy from the primary.
+ */
 describe('how pgcm repairs a member that cannot stream from the primary', () => {
   let cluster: AgentCluster | undefined;
   let pg01: AgentMember;
@@ -22,7 +25,7 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
   });
   after(() => cluster?.remove());
 
-  /** Makes pg02 the primary. pg01 has WAL that pg02 never had, and is down. */
+  /** Makes pg02 the primary. Afterwards, pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
     // Stop supervise on pg01 first. Otherwise it would remove pg02 from the members that may be promoted.
     await pg01.stop();

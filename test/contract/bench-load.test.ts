@@ -195,7 +195,7 @@ describe('the program that inserts rows for the benchmark', () => {
     assert.match(load.failures[0]?.message ?? '', /relation "load" does not exist/);
   });
 
-  it('stops waiting for a statement after a timeout. The evaluation later finds that the statement has succeeded', async () => {
+  it('gives up on a slow statement. If it commits anyway, lostAndDoubt() reports it as in doubt', async () => {
     await admin.query('begin; lock table load in exclusive mode');
     await eventually(() => load.failures.filter(({ during }) => during === 'statement').length >= 3);
     await admin.query('commit');
@@ -210,7 +210,7 @@ describe('the program that inserts rows for the benchmark', () => {
     });
   });
 
-  it('the evaluation reports an acknowledged row that is missing', async () => {
+  it('lostAndDoubt() reports an acknowledged row as lost if it is not in the table', async () => {
     await load.goesOn();
     await load.stop();
     const victim = load.acks[5]?.id;

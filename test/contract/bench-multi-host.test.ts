@@ -26,7 +26,7 @@ class Load extends BenchProgram<LoadRecord> {
 /** Nothing listens on this address. */
 const deadHost = '127.0.0.9';
 
-describe('the program that inserts rows for the benchmark, if clients choose the host', () => {
+describe('the program that inserts rows for the benchmark, with a list of hosts for each client', () => {
   let server: PostgresServer;
   let admin: Client;
   let load: Load | undefined;

@@ -67,7 +67,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       await bouncer.hold(['app'], soon());
       await transaction.end();
       assert.equal(await isPaused(), true);
-      // A pause that waits for transactions succeeds now, because no transaction is open.
+      // Unlike hold(), pause() waits for open transactions. It succeeds now, because the transaction has ended.
       await bouncer.pause(['app'], soon());
       assert.equal(await bouncer.resume(soon()), 'resumed');
       assert.equal(await isPaused(), false);
@@ -98,7 +98,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'was-not-paused');
     });
 
-    it('does not show the pause of a single database if all databases were paused before', async () => {
+    it('during a global pause, a database is not listed as paused, even if it is then paused by name', async () => {
       await bouncer.pause('all', soon());
       await bouncer.hold(['app'], soon());
       await bouncer.pause(['app'], soon());

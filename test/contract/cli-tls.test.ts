@@ -166,7 +166,7 @@ describe('the options for TLS and api-insecure', () => {
       const { code, details } = await call(rpc, request);
       assert.equal(code, grpc.status.ABORTED, `${rpc} must be refused without the lock: ${details}`);
     }
-    // The failover command of pgsql-cluster-manager takes the lock without naming the holder.
+    // Take the failover lock as pgsql-cluster-manager (the predecessor of pgcm) does: with an empty value.
     await etcd.etcdctl(['put', '/master/694d8d3a5f2c1a07', '']);
     // PgBouncer and Pacemaker are not running. The test only checks that supervise tries to reach them.
     for (const [rpc, request, asked] of [
@@ -182,7 +182,7 @@ describe('the options for TLS and api-insecure', () => {
   });
 });
 
-/** The service of pgsql-cluster-manager, without the additions of pgcm. */
+/** The gRPC service of pgsql-cluster-manager, without the additions of pgcm. */
 const ORIGINAL = `
   syntax = "proto3";
   package failover;

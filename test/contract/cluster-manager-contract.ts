@@ -22,7 +22,8 @@ const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 
 /**
  * Tests for each cluster manager. The cluster must be healthy. A view is what the cluster manager reports: the primary,
- * the state and address of each member, and whether there is a quorum. A hint is what pgcm expects to happen next.
+ * the state and address of each member, and whether there is a quorum. `hint()` tells the cluster manager which change
+ * pgcm expects next.
  * @param requests whether requests for a switchover stay until they are withdrawn, or end by themselves within seconds
  */
 export function clusterManagerContract(
@@ -88,7 +89,7 @@ export function clusterManagerContract(
     }
   });
 
-  it('contract: a running primary is not started as a standby', async () => {
+  it('contract: `rejoin` refuses to turn a running primary into a standby', async () => {
     const { primary, others, on } = await cluster();
     await assert.rejects(on(primary).rejoin(never), (error) => hasCode(error, 'refused'));
     const name = others[0] ?? primary;

@@ -54,8 +54,8 @@ describe('a standby with WAL that the new primary lacks', () => {
       );
     };
     // A standby asks for WAL from the beginning of its current WAL file. The new primary accepts this request only if
-    // its timeline begins in the same file. So all WAL of this test must fit into one file. The base backup has begun a
-    // new file.
+    // its timeline begins in the same file. So all WAL of this test must fit into one file. It fits, because the base
+    // backup has just switched to a new file.
     await last.query('CREATE TABLE t (n int)');
     await has(primary);
     await primary.promote();

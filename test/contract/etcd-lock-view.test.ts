@@ -100,7 +100,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.deepEqual(await view.owner(forever), found);
   });
 
-  it('the refusal of an old mandate says who holds the lock, but does not contain a valid mandate', async () => {
+  it('the error for an old mandate names the lock holder, but hides the current id and revision', async () => {
     const etcd = connect(servers);
     const mandates = new EtcdMandateCheck(etcd, '/master');
     const old = { switchover: 'S0', lockRevision: 1n };

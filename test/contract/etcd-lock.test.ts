@@ -50,7 +50,10 @@ describe('the failover lock', () => {
     await acquired;
   }
 
-  /** Takes the lock like pgsql-cluster-manager: etcdctl uses the same function of etcd's Go client. */
+  /**
+   * Simulates pgsql-cluster-manager, the predecessor of pgcm, with `etcdctl lock`. Both use the mutex of etcd's Go
+   * client.
+   */
   function original(key = '/master'): Program {
     const program = new Program('etcdctl', [
       `--endpoints=${servers.member(0).url}`,
@@ -199,7 +202,7 @@ describe('the failover lock', () => {
     relay.hold();
     theirs.signal('SIGSTOP');
     const ours = await lockOf().acquire(holder, forever);
-    // Send the question before the process continues. So the process reads the question before any timer runs.
+    // Ask the frozen process whether it still holds the lock. After SIGCONT, it then answers before any timer runs.
     theirs.write('?\n');
     theirs.signal('SIGCONT');
     await eventually(() => theirs.output.split('\n').length === 4);

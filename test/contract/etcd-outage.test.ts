@@ -35,7 +35,7 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('if pgcm tries to move the etcd leader, a reply without quorum does not count as contact with etcd', async () => {
+  it('leadElsewhere() does not update the time of the last contact if the etcd member has no quorum', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -73,7 +73,7 @@ describe('the etcd client when members fail', () => {
     it(`a write succeeds even if the client has not noticed yet that its current member is ${what}`, async () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
-      // Wait until the last answer of the member is too old to prove that the member still works.
+      // The client trusts a member that has just answered. Wait until it would check the member before a write.
       await new Promise((resolve) => setTimeout(resolve, 600));
       await hurt(preferred());
       try {
@@ -95,8 +95,8 @@ describe('the etcd client when members fail', () => {
         // The next poll comes only after a minute. The client gets this route sooner only if it uses another member.
         await other.put('/master', a, forever);
         await eventually(() => follow.address === a);
-        // The client reads the route before it starts a new watch. So it may know the first route only from this read.
-        // It can get the second route only from the new watch.
+        // The client reads the route before it starts a new watch. So address `a` may have come from that read. Write
+        // `b` to prove that the new watch works.
         await eventually(() => log.of(events.watchEnd).length >= 1);
         await other.put('/master', b, forever);
         await eventually(() => follow.address === b);
@@ -109,7 +109,7 @@ describe('the etcd client when members fail', () => {
     });
   }
 
-  it('a watch leaves a silent member as soon as the client uses a different member for another call', async () => {
+  it('a watch moves away from a frozen member as soon as any other call switches to another member', async () => {
     const log = new FakeLog();
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd, log));
@@ -223,8 +223,8 @@ describe('the etcd client when members fail', () => {
     await eventually(() => follow.address === c);
     const took = performance.now() - back;
     t.diagnostic(`the client received the new route ${Math.round(took)} ms after the write`);
-    // One second should be enough. This test allows two seconds, because the machine may be busy. The watcher of the
-    // library etcd3 would need 11 s.
+    // One second should be enough. This test allows two seconds, because the machine may be busy. For comparison, the
+    // built-in watcher of the npm package etcd3 needs 11 s.
     assert.ok(took < 2_000, `the client received the new route only ${took} ms after the write`);
     // The client tries twice a second, but does not log each failure.
     assert.ok(log.of(events.pollError).length <= 4, JSON.stringify(log.of(events.pollError)));
@@ -245,8 +245,8 @@ describe('the etcd client when members fail', () => {
     await eventually(() => follow.address === c);
     const took = performance.now() - back;
     t.diagnostic(`the client received the new route ${Math.round(took)} ms after the write`);
-    // One second should be enough. This test allows two seconds, because the machine may be busy. The watcher of the
-    // library etcd3 would need 11 s.
+    // One second should be enough. This test allows two seconds, because the machine may be busy. For comparison, the
+    // built-in watcher of the npm package etcd3 needs 11 s.
     assert.ok(took < 2_000, `the client received the new route only ${took} ms after the write`);
     await follow.stop();
   });

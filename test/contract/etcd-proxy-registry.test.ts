@@ -20,7 +20,7 @@ function registryOf(etcd: Etcd, log = new FakeLog()): EtcdProxyRegistry {
   return new EtcdProxyRegistry(etcd, { pollInterval: 60_000, getTimeout: 5_000 }, log);
 }
 
-describe('proxies in etcd', () => {
+describe('proxies that register in etcd', () => {
   let servers: EtcdServers;
   const running: { readonly stop: AbortController; readonly ended: Promise<void> }[] = [];
   before(async () => (servers = await EtcdServers.start()));

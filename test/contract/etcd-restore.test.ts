@@ -133,7 +133,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch cannot start beyond the next revision of etcd, because it would miss changes', async () => {
+  it('a watch cannot start above the current revision + 1, because it would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);
@@ -207,7 +207,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isRight);
   });
 
-  it('programs receive the restored record of who may be promoted, and stop using the newer record, which is lost', async () => {
+  it('watchers accept the restored list of promotable members, although they have seen a newer list', async () => {
     const store = new EtcdEntitlementStore(
       connect(servers),
       { pollInterval: 60_000, getTimeout: 3_000 },

@@ -4,7 +4,7 @@ import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, routesOf } from './etcd-support.js';
 import { routeStoreContract } from './route-store-contract.js';
 
-describe('the route store in etcd', () => {
+describe('the route store, which keeps the address of the primary in etcd', () => {
   let servers: EtcdServers;
   before(async () => (servers = await EtcdServers.start()));
   after(() => servers.stop());

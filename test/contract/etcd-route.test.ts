@@ -149,7 +149,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('`follow` ignores a read that is older than the last report of the watch', async () => {
+  it('`follow` ignores a polled value if its watch has already delivered a newer one', async () => {
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd, new FakeLog(), 5));
     for (let i = 0; i < 50; i += 1) await etcd.put('/master', i % 2 === 0 ? first : second, forever);

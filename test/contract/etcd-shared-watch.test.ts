@@ -10,7 +10,7 @@ import { closeClients, connect, forever } from './etcd-support.js';
 
 const options = { pollInterval: 60_000, getTimeout: 3_000, log: new FakeLog() };
 
-/** Follows one key, and collects the reported values. */
+/** Watches one etcd key, and collects the reported values. */
 class Followed {
   readonly values: string[] = [];
   readonly #stop = new AbortController();

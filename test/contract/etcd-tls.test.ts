@@ -64,7 +64,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     await follow.stop();
   });
 
-  it('a client can reach a member by its host name', async () => {
+  it('a client can reach an etcd member by its host name', async () => {
     const endpoints = servers.endpoints.map((url) => url.replace('127.0.0.1', 'localhost'));
     assert.ok((await routesOf(connect({ endpoints }, secure)).read(forever)).kind === 'route');
   });
@@ -80,7 +80,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     await strangers.remove();
   });
 
-  it('a client refuses a member whose certificate is for another host', async () => {
+  it('a client refuses an etcd member whose certificate is for another host', async () => {
     // The relay listens on an address that is not in the certificate.
     const relay = await Relay.to(servers.member(0).url, '127.0.0.2');
     const endpoints = [relay.url.replace('http:', 'https:')];
@@ -123,7 +123,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     assert.equal(outcome.kind, 'published');
   });
 
-  it('a client continues to follow the route after its role was revoked and granted again', async () => {
+  it('a client continues to follow the route after its etcd role was revoked and granted again', async () => {
     const etcd = connect(servers, secure);
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log, 100));

@@ -199,7 +199,7 @@ describe('access to the failover API', () => {
       node.hangs = true;
       const underWay = old.healthCheck(3_000, never);
       await eventually(() => node.asked > 0);
-      // While only one of the files has changed, the old certificates stay in use.
+      // The test writes an invalid key file, as during an unfinished update. The old certificates must stay in use.
       await writeFile(files.key, 'half');
       await eventually(() => log.of(events.certificatesError).length === 1);
       await client(served, { tls: await own() }).unmigrate(undefined, 5_000, never);

@@ -51,7 +51,7 @@ describe('limits for clients of the failover API', () => {
   it('a message that is too long is refused as soon as its length is known', async () => {
     const answer = once(call(await session(), 20_000), 'response', { signal: AbortSignal.timeout(5_000) });
     const [headers] = (await answer) as [Record<string, unknown>];
-    // The answer comes before the message was sent.
+    // The server has answered although the test sent only the length, and not the message itself.
     assert.equal(headers['grpc-status'], '8', 'the gRPC status must be 8 (RESOURCE_EXHAUSTED)');
     assert.deepEqual(node.calls, []);
   });

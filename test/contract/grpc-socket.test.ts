@@ -52,7 +52,7 @@ describe('the failover API on a unix socket', () => {
       '-e',
       `require('node:net').createServer().listen(${JSON.stringify(stale)}, () => process.kill(process.pid, 'SIGKILL'))`,
     ]);
-    assert.ok(existsSync(stale), 'the dead program has left no socket');
+    assert.ok(existsSync(stale), 'the killed program must leave its socket file behind');
     await (await serve(new FakeNode(), `unix:${stale}`)).stop();
 
     const taken = join(folder, 'taken.sock');

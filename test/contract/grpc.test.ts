@@ -22,8 +22,9 @@ describe('the failover API', () => {
   });
   after(() => served.stop());
 
-  // A mandate names the switchover that sends the request, and its failover lock. An inspection is the answer to the
-  // call `inspect`: the state of the cluster manager, PostgreSQL and PgBouncer on one node.
+  // A mandate is a part of a request. It contains the id of the calling switchover, and the etcd revision of the lock
+  // that this switchover holds. An inspection is the answer to the call `inspect`: the state of the cluster manager,
+  // PostgreSQL and PgBouncer on one node.
   it('transmits each call with its exact times in milliseconds, and with its mandate', async () => {
     const api = nodeApi(served.endpoint);
     try {
@@ -98,7 +99,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('a call reaches only the member that it names', async () => {
+  it('if one server handles calls for several members, a call reaches only the member that it names', async () => {
     const names = ['pg01', 'Knoten ä'];
     const nodes = new Map(names.map((name) => [name, new FakeNode()]));
     const own = new FakeNode();
@@ -133,7 +134,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('transmits every outcome of a rejoin', async () => {
+  it('transmits every outcome of the call `rejoin`, which turns the old primary into a standby', async () => {
     const api = nodeApi(served.endpoint);
     const order = { primary: { name: 'pg02', address: parseAddress('10.77.0.12') }, timeout: 30_000 };
     try {
@@ -201,7 +202,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('understands clients that use whole seconds, and refuses a pause without an end', async () => {
+  it('accepts times in whole seconds, and refuses a pause request without `expiry`', async () => {
     const raw = rawClient(served.port);
     const { response } = await raw('pause', { timeout: 1, expiry: 25 });
     assert.deepEqual(node.calls.at(-1), ['pause', { timeout: 1_000, expiry: 25_000 }, undefined]);
@@ -216,7 +217,7 @@ describe('the failover API', () => {
     const refused = await raw('pause', { timeout: 1 });
     assert.equal(refused.error?.code, grpc.status.INVALID_ARGUMENT);
     assert.match(refused.error.details, /expiry is 0.*set `endless`/);
-    assert.equal(node.calls.length, before, 'a pause without an end must not reach the node');
+    assert.equal(node.calls.length, before, 'a pause without `expiry` must not reach the node');
   });
 
   it('ends every pause after one hour at most, even a pause with `endless`', async () => {

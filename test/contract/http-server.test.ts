@@ -82,7 +82,7 @@ describe('the HTTP server of a daemon', () => {
     assert.deepEqual([head.status, head.body, head.headers['content-length']], [200, '', '12']);
   });
 
-  it('accepts a lag as a number of bytes, or as a number with a unit', async () => {
+  it('accepts the parameter `lag` as a number of bytes, or as a number with a unit', async () => {
     assert.deepEqual((await ask('/replica?lag=17')).body, 'up to 17\n');
     assert.deepEqual((await ask('/replica?lag=1MB')).body, 'up to 1048576\n');
     assert.deepEqual(
@@ -147,7 +147,7 @@ describe('the HTTP server of a daemon', () => {
     assert.ok(performance.now() - began < 15_000);
   });
 
-  it('ends immediately, whatever its clients do', async () => {
+  it('shuts down immediately, even with idle connections and unfinished requests', async () => {
     const silent = connect(port, '127.0.0.1');
     const idle = connect(port, '127.0.0.1');
     const halfway = connect(port, '127.0.0.1');

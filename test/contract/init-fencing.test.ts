@@ -16,7 +16,7 @@ describe('the fencing agent of the playground', () => {
   let server: Server;
   const open = new Set<Socket>();
   let requests: string[];
-  /** The answer of the power switch. If this is undefined, the switch does not answer. */
+  /** The reply of the simulated power switch to the fencing agent. If undefined, the switch does not reply. */
   let answer: string | undefined;
 
   beforeEach(async () => {

@@ -38,7 +38,7 @@ describe('docker/init.py as PID 1', () => {
     assert.match(host.output, /a ended, status 3/);
   });
 
-  it('repeats the start of a service if its program is missing', async () => {
+  it('keeps trying to start a service whose program is missing', async () => {
     host.start('[a]\ncommand = ["/nowhere/daemon"]\nrestart-delay = 0.05\n');
     await eventually(() => (host.output.match(/a cannot be started/g) ?? []).length >= 3);
   });

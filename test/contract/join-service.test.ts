@@ -27,7 +27,7 @@ import { parseToken, Tokens, type Token } from '../../src/setup/tokens.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-/** Loopback addresses that no other test uses. The service always has the same port. */
+/** The join service answers `pgcm join` on a fixed port. So this test needs loopback addresses of its own. */
 const [host, stranger] = ['127.78.0.1', '127.78.0.2'];
 
 describe('the join service, with a real etcd', () => {
@@ -119,7 +119,7 @@ describe('the join service, with a real etcd', () => {
     });
   });
 
-  it('refuses a host with another PostgreSQL or an older etcd, and says what to do', async () => {
+  it('refuses a host with a different PostgreSQL version or an older etcd, and says what to do', async () => {
     const token = await newToken('database');
     await refused(joinAs('pg02', token, { ...database, postgres: ['16'] }), /apt install postgresql-17/);
     await refused(

@@ -12,16 +12,21 @@ export interface LockSetup {
   readonly lock: FailoverLock;
   readonly view: LockView;
   readonly mandates: MandateCheck;
-  /** Takes the lock anonymously, as pgsql-cluster-manager does. @returns a function that releases the lock */
+  /**
+   * Takes the lock without naming a holder, as pgcm's predecessor pgsql-cluster-manager does. Returns a function that
+   * releases the lock.
+   */
   readonly original: () => Promise<() => Promise<void>>;
   /** Creates the lock of a holder that has died. */
   readonly dead: (holder: LockHolder) => Promise<void>;
 }
 
 /**
- * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` returns a free lock. A mandate names
- * the switchover that sends a request, and its lock. The switchovers of pgsql-cluster-manager are anonymous: they send
- * no mandate, and their lock names no holder.
+ * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` returns a free lock.
+ *
+ * The lock allows only one switchover at a time. A switchover sends a mandate with each request: its own id, and the
+ * revision of its lock. The switchovers of pgsql-cluster-manager are anonymous: they send no mandate, and their lock
+ * names no holder.
  */
 export function lockViewContract(make: () => Promise<LockSetup>): void {
   it('shows the holder only while the lock is held', async () => {

@@ -93,13 +93,13 @@ export class NativeCluster {
   /** Waits until one member is the primary, all others stream from it, and at least one of them may be promoted. */
   async isComplete(): Promise<void> {
     await this.#waits('one member is the primary, and the others stream', async () => {
-      // A member whose promotion has failed restarts its PostgreSQL.
+      // A query may fail, because pgcm restarts PostgreSQL after a failed promotion.
       const roles = await Promise.all(this.members.map((member) => member.role().catch(() => undefined)));
       if (roles.filter((role) => role === 'primary').length !== 1) return false;
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
-      // Wait until every member has written its report to etcd. Before that, a newly started pgcm does not know the
-      // other members, and may promote the old primary again.
+      // Wait until every member has written its status report to etcd. Before that, a newly started pgcm does not know
+      // the other members, and may promote the old primary again.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());
@@ -117,14 +117,14 @@ export class NativeCluster {
     return text === '' ? undefined : entitlement.parse(Buffer.from(text.trim()), keys.entitlement);
   }
 
-  /** What `pgcm supervise` on this host says about its PostgreSQL. */
+  /** Returns the status report that `pgcm supervise` on this host has written to etcd. */
   async report({ name }: NativeMember): Promise<MemberReport | undefined> {
     const key = `${keys.coordination}reports/${name}`;
     const text = await this.etcd.etcdctl(['get', key, '--print-value-only']);
     return text === '' ? undefined : memberReport.parse(Buffer.from(text.trim()), key);
   }
 
-  /** Requests a planned move of the primary, like the method `switchover` of the cluster manager. */
+  /** Writes a switchover request directly to etcd, without running `pgcm failover`. */
   async move(to: NativeMember): Promise<void> {
     const { primary: from, timeline } = (await this.record()) ?? assert.fail('there is no record');
     const etcd = connect(this.etcd);
@@ -134,14 +134,14 @@ export class NativeCluster {
     etcd.close();
   }
 
-  /** Like `eventually`, but the message of a failure also contains `story()`. */
+  /** Waits until `check` returns true. After a timeout, the error contains the latest log lines of all hosts. */
   async #waits(what: string, check: () => Promise<boolean>): Promise<void> {
     await eventually(check, { limit: 90_000, every: 50, what }).catch((error: unknown) => {
       throw new Error(`${String(error)}\n${this.story()}`);
     });
   }
 
-  /** What pgcm has decided lately on all hosts, for the messages of failed tests. */
+  /** Returns the last 60 decisions, warnings and errors that pgcm has logged on any host. Failed tests print them. */
   story(): string {
     return this.members
       .flatMap(({ name, log }) => log.filter(isTold).map((line) => ({ name, ...line })))
@@ -166,5 +166,8 @@ function isTold({ event, level }: LogLine): boolean {
   return event.startsWith('native.') || (level !== 'info' && !event.startsWith('pgbouncer.'));
 }
 
-/** Asks whether a member accepts writes. On a new primary, commits wait until its promotion is confirmed. */
+/**
+ * Asks whether a member accepts writes. A new primary has `pgcm_barrier` in synchronous_standby_names, which blocks all
+ * commits. pgcm removes this value only after it has recorded the promotion in etcd.
+ */
 const WRITES = `SELECT NOT pg_is_in_recovery() AND current_setting('synchronous_standby_names') NOT LIKE '%pgcm_barrier%'`;

@@ -15,15 +15,15 @@ import { becomeServerUser } from './server-process.js';
 export const onlyInFullRun =
   'these tests are slow, and unit tests already check what pgcm decides after such mistakes and accidents';
 
-/** Only root may mount a disk. The mount is in the namespace of this test, and ends together with it. */
+/** Mount the disk while the test still runs as root. The mount disappears with the mount namespace of the test. */
 const smallDisk = mkdtempSync(join(tmpdir(), 'pgcm-disk-'));
 execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=300m,mode=1777', 'tmpfs', smallDisk]);
 becomeServerUser();
 
 /**
- * After each mistake, the log says what was found, and what to do. Until the mistake is corrected, the data of the
- * member does not change. A wrong clock is tested in test/unit/native-observer.test.ts, because all members here run on
- * one machine, and have the same clock.
+ * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and the fix.
+ * It must leave the data directory unchanged until the mistake is corrected. A wrong clock cannot be tested here,
+ * because all members share one machine: see test/unit/native-observer.test.ts.
  */
 describe('mistakes and accidents on a native cluster', () => {
   let cluster: NativeCluster;
@@ -36,8 +36,8 @@ describe('mistakes and accidents on a native cluster', () => {
   after(() => cluster.remove());
 
   /**
-   * Starts supervise, and waits until the log and the report of the member contain the message. Then checks that the
-   * data has not changed.
+   * Starts `pgcm supervise`, and waits until both its log and its status report in etcd match `pattern`. Then checks
+   * that the data directory has not changed.
    */
   async function complains(member: NativeMember, pattern: RegExp): Promise<void> {
     const [before, since] = [filesIn(member.data), member.log.length];
@@ -118,7 +118,7 @@ describe('mistakes and accidents on a native cluster', () => {
     await cluster.isComplete();
   });
 
-  it('a new host with the data of another cluster, and a wrong password', async () => {
+  it('a new host that has both the data of another cluster and a wrong password', async () => {
     const added = cluster.add('pg03');
     execFileSync(join(BINARIES, 'initdb'), ['-D', added.data, '--no-sync'], { stdio: 'ignore' });
     added.setPassword('wrong');

@@ -45,7 +45,7 @@ export interface LogLine {
   readonly error?: string;
 }
 
-/** A host of a native cluster: its configuration, its `pgcm supervise`, and the PostgreSQL that supervise runs. */
+/** One test host on which pgcm itself runs PostgreSQL. It has its own configuration and `pgcm supervise` process. */
 export class NativeMember {
   readonly name: string;
   readonly address: string;
@@ -57,7 +57,7 @@ export class NativeMember {
   constructor({ name, address, etcd, settings = {} }: Place) {
     this.name = name;
     this.address = address;
-    // The folder is in memory. pgcm syncs all data, and on a real disk this takes seconds.
+    // The folder is in memory, because pgcm calls fsync on all data files. On a real disk, this takes seconds.
     this.#folder = serverFolder(name, '/dev/shm');
     const { path } = this.#folder;
     this.configFile = join(path, 'config.toml');
@@ -80,17 +80,17 @@ export class NativeMember {
     return join(this.folder, 'state');
   }
 
-  /** The password with which this member connects to the others. */
+  /** Sets the password with which this member connects to the other members. */
   setPassword(password: string): void {
     writeFileSync(join(this.folder, 'passwords'), `*:*:*:*:${password}\n`, { mode: 0o600 });
   }
 
-  /** pgcm looks for programs in these folders. */
+  /** The value of PATH for pgcm. */
   get path(): string {
     return '/usr/sbin:/usr/bin:/sbin:/bin';
   }
 
-  /** Each PostgreSQL listens only on the address of its member, as if it had a host of its own. */
+  /** Wraps the program `postgres` in a script, so that it listens only on the address of this member. */
   #makePrograms(): void {
     const folder = join(this.folder, 'programs');
     mkdirSync(folder);

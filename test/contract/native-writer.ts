@@ -34,7 +34,7 @@ export class Writer {
             this.#acknowledged.push(next);
           }
         } catch {
-          // Perhaps this row was written. So the next attempt uses another number.
+          // The INSERT may have committed despite the error. Use the next number to avoid a duplicate key.
           next += 1;
         }
         await close(client);

@@ -78,7 +78,7 @@ before(async () => {
 // daemons that pacemakerd has started end together with the test environment.
 after(() => servers.forEach((server) => server.kill('SIGKILL')));
 
-it('the role from docs/security.md has the documented rights, and cannot create resources', async () => {
+it('the Pacemaker ACL role from docs/security.md has the documented rights, and cannot create resources', async () => {
   const node = hostname();
   const move = `<rsc_location id="pgcm-x" rsc="msPostgresql" role="Promoted" node="${node}" score="INFINITY"/>`;
   await asPgcm('cibadmin', '--create', '--scope', 'constraints', '--xml-text', move);
@@ -93,8 +93,8 @@ it('the role from docs/security.md has the documented rights, and cannot create 
   await asPgcm('crm_resource', '--cleanup', '--resource', 'msPostgresql', '--node', node);
   await eventually(async () => !(await failures()), { limit: 30_000 });
 
-  // With pgcm's own resource agent, supervise sends the promotion scores. The agent in this test sends scores of its own
-  // for the resource pgsql, so use another name.
+  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test sets
+  // `master-other`, because Pacemaker's Stateful agent already sets `master-pgsql` here.
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));

@@ -24,7 +24,10 @@ export interface PauseRequestsSetup {
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 
-/** Tests for each implementation of PauseRequests. At first, there is no request and nobody holds the lock. */
+/**
+ * Tests for each implementation of PauseRequests, through which a switchover asks all proxies to pause their clients.
+ * At first, there is no request, and nobody holds the failover lock.
+ */
 export function pauseRequestsContract(make: () => Promise<PauseRequestsSetup>): void {
   it('has no request at first. `clear` then does nothing', async () => {
     const { requests, acquire } = await make();

@@ -24,7 +24,7 @@ describe("PgBouncer's console", () => {
   let bouncer: PgBouncer;
 
   const app = (host: string): string => `app = host=${host} port=${postgres.port} dbname=postgres`;
-  /** pgcm's access to the console of `server`. `options` replaces some of the default options. */
+  /** Creates pgcm's client for the admin console of `server`. `options` overrides the defaults. */
   const as = (options: Partial<ConstructorParameters<typeof PgBouncer>[0]>): PgBouncer =>
     new PgBouncer({
       socketDir: server.folder,
@@ -112,8 +112,8 @@ describe("PgBouncer's console", () => {
   it('pgcm closes its console connections, even after a failed command', async () => {
     const consoleConnections = async (): Promise<number> =>
       (await server.console('SHOW CLIENTS')).filter(({ database }) => database === 'pgbouncer').length;
-    // The query itself uses one connection. pgcm keeps its own connection for a while, for the next command. So wait
-    // until pgcm has closed its connection.
+    // pgcm keeps an idle console connection open for a while, to reuse it. Wait until only the connection that runs
+    // SHOW CLIENTS is left.
     await eventually(async () => (await consoleConnections()) === 1);
     const writer = await server.connect('app');
     await writer.query('BEGIN');

@@ -13,14 +13,14 @@ export interface PgBouncerServer {
   readonly socket: string;
   /** The section [pgbouncer] of the ini file. Tests copy this section into their templates. */
   readonly settings: string;
-  /** The adapter of pgcm for the console of this PgBouncer. */
+  /** pgcm's client for the admin console of this PgBouncer. */
   readonly bouncer: PgBouncer;
   readonly running: boolean;
   /** Writes the ini file with these databases. PgBouncer uses them only after a RELOAD. */
   writeDatabases(databases: string): void;
   /** Connects a client over TCP. The caller must end the connection. */
   connect(database: string): Promise<Client>;
-  /** Runs a console command without the adapter. @returns the rows */
+  /** Runs a command on the admin console directly, without pgcm's code. Returns the rows. */
   console(command: string): Promise<Record<string, unknown>[]>;
   log(): string;
   signal(name: NodeJS.Signals): void;

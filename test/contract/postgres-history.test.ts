@@ -96,7 +96,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     assert.equal((await control(old)).state, 'in production');
   });
 
-  it('to read the history, a role needs the right to call one function. Without this right, the error names the function', async () => {
+  it('a role needs EXECUTE on pgcm.timeline_history(). Without this right, the error names the function', async () => {
     const [old, standby] = await pair();
     await sql(old, 'CREATE ROLE plain LOGIN');
     await sql(old, 'CREATE ROLE pgcm LOGIN');

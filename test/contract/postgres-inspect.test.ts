@@ -46,7 +46,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     primary = await startPostgres({ settings: { wal_receiver_status_interval: '10s' } });
     await run(
       primary,
-      // Before PostgreSQL 15, there is no role pg_checkpoint, and only a superuser may make a checkpoint.
+      // The role `checkpoints` may run CHECKPOINT. Before PostgreSQL 15, only a superuser may do that.
       `DO $$ BEGIN
          CREATE ROLE checkpoints LOGIN SUPERUSER;
          IF current_setting('server_version_num')::int >= 150000 THEN
@@ -54,13 +54,13 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
            GRANT pg_checkpoint TO checkpoints;
          END IF;
        END $$`,
-      // The role pgcm gets the other rights from docs/manual.md. The roles plain and app can only log in.
+      // The role `pgcm` gets the other rights from docs/manual.md. The roles `plain` and `app` can only log in.
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',
       'CREATE ROLE app LOGIN',
     );
     standby = await startPostgres({ standbyOf: primary });
-    // This check writes nothing, so the primary stays idle.
+    // Wait without writing any WAL, because the first test needs an idle primary.
     const one = await client();
     await eventually(async () => {
       const { rows } = await one.query("SELECT FROM pg_stat_replication WHERE state = 'streaming'");
@@ -145,7 +145,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     }
   });
 
-  it('if the role may not see the replication of a standby, the error says which right is missing', async () => {
+  it('if the role may not read the replication status of a standby, the error names the missing right', async () => {
     const plain = connect(standby, 'plain');
     try {
       await assert.rejects(
@@ -174,7 +174,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
   });
 
   it('an idle standby does not count as frozen, even if it reports its position rarely', async () => {
-    // The last report of the standby may be 10 s old. But the standby acknowledges new WAL much faster.
+    // An idle standby reports its position only every 10 s. So inspect() writes a WAL record, which a healthy standby
+    // acknowledges at once.
     for (let i = 0; i < 3; i += 1) assert.equal((await sender()).stale, undefined);
   });
 

@@ -86,7 +86,7 @@ describe('logging in to a PostgreSQL that asks for the password in clear text', 
     assert.equal(await isEncrypted({ ...optionsOf(postgres.port), socketDir: postgres.folder }), false);
   });
 
-  it('if the probe cannot log in, it reports why, but the server still counts as accepting clients', async () => {
+  it('if the health probe cannot log in, it reports why, but the server still counts as alive', async () => {
     const probeOf = (tls?: PostgresTls): PostgresRouteProbe =>
       new PostgresRouteProbe({ ...optionsOf(postgres.port, tls), timeout: 20_000 });
     const plain = await probeOf().find(address, soon());

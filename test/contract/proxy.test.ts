@@ -73,7 +73,7 @@ describe('the proxy with a real PgBouncer', () => {
     await server.stop();
   });
 
-  it('connects clients to the address in the route, and moves them to a new address during a pause without an error', async () => {
+  it('connects clients to the published primary, and moves paused clients to a new one without errors', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);
@@ -175,7 +175,7 @@ describe('the proxy with a real PgBouncer', () => {
     await applied(FIRST);
   });
 
-  it('also moves databases that PgBouncer creates from the entry *', async () => {
+  it('also points the databases of the wildcard entry (*) to the new primary', async () => {
     writeTemplate(`* = host={{.Host}} port=${postgres.port}`);
     routes.put(FIRST);
     await start();

@@ -17,7 +17,7 @@ import { startPostgres, type PostgresServer } from './postgres-server.js';
 const [PRIMARY, SECOND, THIRD] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'] as const;
 const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
-/** The topology (the published state of all members) of test/fakes/topologies.ts, with other addresses. */
+/** Returns the state of three members as pgcm publishes it in etcd. The members in `down` are marked as down. */
 function cluster(primary: string, ...down: readonly string[]): PublishedTopology {
   const whole = topologyOf(primary);
   const at: Readonly<Record<string, string>> = { pg01: PRIMARY, pg02: SECOND, pg03: THIRD };
@@ -95,8 +95,8 @@ describe('a read-only database of a real PgBouncer', () => {
     const waiting = whereIs(writer).finally(() => (answered = true));
     for (let n = 0; n < 20; n += 1) assert.notEqual(await whereIs(reader), PRIMARY);
     await stays(() => !answered, 100);
-    // The topology has not changed yet, and still lists the new primary as a standby. Readers must leave the new
-    // primary anyway.
+    // The new primary's address is published first, while the member list still shows this host as a standby. The proxy
+    // must already remove the host from app_ro.
     routes.put(SECOND);
     await applied(SECOND);
     assert.equal(entry(), THIRD);

@@ -19,7 +19,7 @@ import { receiveWal, type WalReceiver } from './wal-receiver.js';
 const KEY = '/pgcm/entitlement';
 
 /**
- * What the words in these tests mean (more in docs/agent.md):
+ * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/agent.md):
  * - The record: a key in etcd. It says who is the primary, on which timeline, and who may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted. From then on, commits wait for this standby.
  * - The barrier: a value of `synchronous_standby_names` that no standby can fulfil. While it is set, all commits wait.
@@ -148,7 +148,8 @@ describe('the replication manager with real servers', () => {
   });
 
   it('replaces a lost standby with another standby, and each entitled standby has all acknowledged commits', async (t) => {
-    // Now an idle standby reports its position only once a minute. The manager must remove the barrier much sooner.
+    // Now an idle standby reports its position only once a minute. The manager sets the barrier while it replaces a
+    // standby, and must not wait that long to remove the barrier.
     await client.query(`ALTER SYSTEM SET wal_receiver_status_interval = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -289,7 +290,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('removes the barrier that an interrupted promotion has left, but writes the record first', async () => {
+  it('removes the barrier that an interrupted promotion has left, but first updates the record in etcd', async () => {
     await setNames(client, 'FIRST 1000 (pgcm_barrier)');
     await confirm();
     manage();

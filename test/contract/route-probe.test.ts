@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 const address = parseAddress('127.0.0.1');
-/** A TCP relay. A test can silence its connections. */
+/** A TCP relay. A test can make it drop all traffic, or close its connections. */
 class Relay {
   connections = 0;
   /** If true, new connections are accepted, but get no answer. */
@@ -114,7 +114,7 @@ describe('the probe of the primary', () => {
     });
   }
 
-  it('reports that a server has become read-only through its configuration, even if the probe keeps its connection', async () => {
+  it('notices on an open connection that ALTER SYSTEM has made the server read-only', async () => {
     const client = await primary.connect();
     const { port } = primary;
     const probe = new PostgresRouteProbe({

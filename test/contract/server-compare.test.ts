@@ -70,7 +70,7 @@ describe('whether a standby can stream from the primary', () => {
     differs(await compare(old.options, next.upstream, never), /another timeline 3 than pg02/);
     await old.end('SIGINT');
     await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
-    assert.equal(await unfinishedWork(old.options), 'refused rewind', 'a copy must replace the data');
+    assert.equal(await unfinishedWork(old.options), 'refused rewind', 'the member must need a base backup');
   });
 
   it('a standby cannot stream if the primary has removed the WAL that the standby needs next', async () => {

@@ -113,7 +113,7 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  it('if the data directory cannot be renamed, a copy replaces only data that an interrupted copy has left there', async () => {
+  it('if the data directory cannot be renamed, overwrites an unfinished copy, but never complete data', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
@@ -167,7 +167,7 @@ describe('copying the data of the primary', () => {
     assert.ok(existsSync(join(member.options.dataDirectory, 'PG_VERSION')));
   });
 
-  it('if pgcm was killed just before it renamed the new data, the next copy succeeds', async () => {
+  it('if pgcm was killed just before it moved a finished copy into place, the next copy succeeds', async () => {
     await copyData();
     const { dataDirectory } = member.options;
     cpSync(dataDirectory, `${dataDirectory}.pgcm-new`, { recursive: true });

@@ -21,7 +21,7 @@ export class Member {
   #server: ServerProcess | undefined;
 
   private constructor(name: string, port: number) {
-    // This folder is in memory. On a disk, each test would take seconds longer, because pgcm syncs all data.
+    // This folder is in memory, because pgcm calls fsync on all data files. On a disk, this takes seconds.
     this.#folder = serverFolder(name, '/dev/shm');
     const { path } = this.#folder;
     const passwords = join(path, 'passwords');
@@ -79,7 +79,7 @@ export class Member {
     await this.#server?.end(signal);
   }
 
-  /** Promotes this member, and then allows PostgreSQL to acknowledge commits. */
+  /** Promotes this member. Then clears synchronous_standby_names, because pgcm's initial value blocks all commits. */
   async promote(): Promise<void> {
     await this.ask('SELECT pg_promote()');
     writeFileSync(join(this.options.dataDirectory, 'standby.signal'), '');

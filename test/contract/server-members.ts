@@ -73,7 +73,7 @@ export class Members {
 
   /**
    * Removes the barrier, a value of synchronous_standby_names that makes all commits wait. In a real cluster, pgcm does
-   * this as soon as the record in etcd names the new primary.
+   * this as soon as it has recorded the promotion in etcd.
    */
   async removeBarrier(member: Member): Promise<void> {
     await member.ask("ALTER SYSTEM SET synchronous_standby_names = ''");

@@ -98,7 +98,7 @@ export class ServerProcess {
   async end(name: NodeJS.Signals, limit = 10_000): Promise<void> {
     if (!this.running) return;
     this.signal(name);
-    // A frozen process handles only SIGKILL. So let it continue.
+    // The test may have frozen the process with SIGSTOP. The process then handles the signal only after SIGCONT.
     this.signal('SIGCONT');
     const timer = setTimeout(() => this.signal('SIGKILL'), limit);
     await this.#ended;

@@ -116,7 +116,7 @@ describe('promoting the local PostgreSQL', () => {
     await eventually(async () => String(await two.member.ask(waits)).startsWith('RecoveryConflict'));
     const began = performance.now();
     await two.server.promote(3, never);
-    // Without pgcm, the query could delay the promotion for 30 s (max_standby_streaming_delay).
+    // pgcm must end the reader's session, or the promotion would wait for 30 s (max_standby_streaming_delay).
     assert.ok(performance.now() - began < 15_000);
     await assert.rejects(reader.query('SELECT 1'));
     await idle.query('SELECT 1');
@@ -144,7 +144,7 @@ describe('promoting the local PostgreSQL', () => {
     }
   });
 
-  it('if pgcm was killed during a promotion, PostgreSQL uses restore_command again after its next start', async () => {
+  it('if an interrupted promotion has left restore_command disabled, the next start enables it again', async () => {
     const settings = join(one.member.options.dataDirectory, 'postgresql.auto.conf');
     for (const [paused, expected] of [
       ['', ''],
@@ -158,7 +158,7 @@ describe('promoting the local PostgreSQL', () => {
     }
   });
 
-  it('when commits no longer wait, the new primary writes a checkpoint, which other members need for pg_rewind', async () => {
+  it('once it accepts commits, the new primary writes the checkpoint that pg_rewind needs', async () => {
     const timeline = 'SELECT timeline_id FROM pg_control_checkpoint()';
     await one.server.promote(3, never);
     await members.removeBarrier(one.member);

@@ -48,7 +48,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     });
   }
 
-  it('after a rewind or a copy, PostgreSQL still uses configuration files outside of the data directory', async () => {
+  it('after a rewind or a base backup, PostgreSQL still uses config files outside the data directory', async () => {
     old.moveConfiguration();
     await rewind(old.options, next.upstream, never);
     await old.start();
@@ -59,7 +59,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     await hasStreamingStandby(next);
   });
 
-  it('after an interrupted rewind, no program changes the data any more, and a copy can replace the data', async () => {
+  it('an interrupted rewind leaves no process running, and a new base backup repairs the member', async () => {
     const stop = new AbortController();
     const running = rewind(old.options, next.upstream, stop.signal);
     await eventually(() => isChanged(old), { every: 0 });
@@ -95,7 +95,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     return archive;
   }
 
-  it('if the new primary has removed WAL that PostgreSQL needs after the rewind, only a copy can repair the data', async () => {
+  it('a rewind fails if the new primary has removed WAL that the rewound server would have to replay', async () => {
     await removeOldWal();
     await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
     assert.equal(await unfinishedWork(old.options), 'rewind');

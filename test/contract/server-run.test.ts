@@ -47,7 +47,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await server.start(undefined, never);
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
-    // After a promotion, this value makes all commits wait.
+    // Every standby starts with this value, so commits wait from the moment it is promoted.
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
     const system = await member.ask('SELECT system_identifier::text FROM pg_control_system()');
     assert.equal(before.systemIdentifier, system);
@@ -66,7 +66,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
   });
 
-  it('when pgcm starts PostgreSQL, it removes what an interrupted copy has left beside the data directory', async () => {
+  it('when pgcm starts PostgreSQL, it removes the temporary folders of an interrupted base backup', async () => {
     const { dataDirectory } = member.options;
     for (const end of ['new', 'old']) mkdirSync(`${dataDirectory}.pgcm-${end}`);
     await server.start(undefined, never);
@@ -132,7 +132,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await stays(async () => (await server.look(never)).kind === 'stopped', 2_000);
   });
 
-  it('PostgreSQL cannot tell systemd that the service of pgcm is stopping', async () => {
+  it('PostgreSQL does not inherit NOTIFY_SOCKET, or systemd would mistake its messages for those of pgcm', async () => {
     process.env['NOTIFY_SOCKET'] = '/run/systemd/notify';
     try {
       await server.start(undefined, never);

@@ -58,7 +58,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     assert.equal(await commit(cluster.server), 'acknowledged');
   });
 
-  it('if a standby is connected twice, adding an unknown name does not make commits wait, but a very high count does', async () => {
+  it('two connections of b satisfy FIRST 2 (b, barrier), but not FIRST 1000 (b)', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await stream(cluster, 'b');
@@ -78,7 +78,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     assert.match(second.output, /replication slot "b" is active/);
   });
 
-  it('sync_priority is the position in synchronous_standby_names, and shows which value of this setting a walsender uses', async () => {
+  it('sync_priority is the position in the list, so it shows whether a walsender has loaded a new list', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 1 (b)');

@@ -48,7 +48,7 @@ export function topologyContract(make: () => Promise<TopologySetup>): void {
     assert.equal(next.kind, 'published');
   });
 
-  it('while a topology is published, refuses an older timeline, or another primary on the same timeline', async () => {
+  it('refuses to replace a topology with an older timeline, or with another primary on the same timeline', async () => {
     const { topologies, routes, remove } = await make();
     await topologies.publish(later, undefined, forever);
     const change = { address: first, expected: 0n };

@@ -3,8 +3,8 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { abortError } from '../../src/util/deadline.js';
 
 /**
- * A PgBouncer in memory. It records its commands and has the same pitfalls as a real PgBouncer. RELOAD succeeds even if
- * PgBouncer cannot use the config file. RELOAD also resets the values that SET has changed. A restart ends a pause.
+ * A fake PgBouncer that records its commands. Like a real PgBouncer, it answers RELOAD with success even if the config
+ * file is invalid. RELOAD also resets the values that SET has changed, and a restart ends a pause.
  */
 export class FakeBouncer implements Bouncer {
   readonly name: string;

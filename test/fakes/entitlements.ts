@@ -7,13 +7,13 @@ import type {
 import type { Revision } from '../../src/domain/route.js';
 import { Followers } from './followers.js';
 
-/** What goes wrong with a write. */
+/** The failures that a test can inject into a write to etcd. */
 export type Fate =
   /** The write succeeds, but the answer gets lost. */
   | 'doubt-made'
   /**
-   * The answer gets lost. The write happens only when `late` is called. The write then fails if somebody else has
-   * written the record in the meantime.
+   * The caller gets no answer, and the write is delayed until the test calls `late()`. If somebody else has changed the
+   * key by then, the write fails.
    */
   | 'doubt-late'
   /** The write is refused, because somebody else has written first. */
@@ -24,7 +24,7 @@ export type Fate =
 export class FakeEntitlements implements EntitlementStore {
   readonly written: Entitlement[] = [];
   readonly fates: Fate[] = [];
-  /** Whether `adopt` has written a record, and removed the topology (the published state of all members). */
+  /** True after a successful adopt(). The real adopt() also deletes the published state of all members from etcd. */
   topologyRemoved = false;
   /** If this is set, reads fail with this error. */
   failure: Error | undefined;

@@ -6,8 +6,8 @@ import { examine } from '../../src/switchover/examine.js';
 import { FakeCluster } from './switchover.js';
 
 /**
- * What the checks of a switchover find out about a healthy cluster. pg01 is the primary, pg02 is the synchronous
- * standby, pg03 is another standby, and app01 is a proxy.
+ * Returns the facts that `pgcm failover` collects before a switchover, for a healthy fake cluster. pg01 is the primary,
+ * pg02 is the synchronous standby, pg03 is another standby, and app01 is a proxy.
  */
 export async function healthyFacts(
   cluster = new FakeCluster(),
@@ -18,7 +18,7 @@ export async function healthyFacts(
   return { facts: context.facts, options: context.options };
 }
 
-/** Changes what one node has answered to `inspect`. */
+/** Returns a copy of `facts` in which one node has a different answer to the API call `inspect`. */
 export function withInspection(
   facts: Facts,
   name: string,

@@ -1,7 +1,7 @@
 import type { HistoryListing, HistoryStore } from '../../src/domain/stores.js';
 import type { SwitchoverReport } from '../../src/domain/switchover.js';
 
-/** A report with default values. `parts` replaces some of these values. */
+/** A switchover report with default values. `parts` overrides some of them. */
 export function reportOf(id: string, parts: Partial<SwitchoverReport> = {}): SwitchoverReport {
   return {
     id,

@@ -8,8 +8,8 @@ interface Holding extends FoundLock {
 }
 
 /**
- * The failover lock in memory. This class can acquire the lock, show its holder, and check whether a request comes from
- * the holder.
+ * A fake of the etcd lock that allows only one switchover at a time. This class can acquire the lock, show its holder,
+ * and check whether a request comes from the holder.
  */
 export class FakeLock implements FailoverLock, LockView, MandateCheck {
   /** If this is set, all calls that would need etcd fail with this error. */
@@ -39,7 +39,7 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
 
   /**
    * Gives the lock to this holder, even if somebody else holds the lock.
-   * @param holder undefined for a lock of pgsql-cluster-manager
+   * @param holder undefined simulates pgcm's predecessor pgsql-cluster-manager, whose lock names no holder
    * @param alive false if the process of the holder has died
    */
   take(holder: LockHolder | undefined, alive = true): Holding {

@@ -39,20 +39,20 @@ export function viewOf(topology: Topology): ClusterView {
 }
 
 /**
- * A cluster manager in memory that reports each change at once. pgcm gives it hints about what happens next. The fake
- * only records these hints.
+ * A fake cluster manager (such as Pacemaker or Patroni) that reports each change at once. pgcm calls hint() to announce
+ * an expected change, which adjusts the polling rate of a real manager. This fake only records these calls.
  */
 export class FakeManager implements ClusterManager {
   readonly name: string = 'pacemaker';
   readonly maxSilence = 1_000;
   /** The targets of all requested switchovers. */
   readonly moved: string[] = [];
-  /** The id of each requested switchover that was not cancelled. The id of a repeated request is in this list twice. */
+  /** The ids of all switchover requests that were not cancelled. A repeated request appears twice. */
   readonly requests: string[] = [];
   readonly obstacles: Obstacle[] = [];
   rejoined = 0;
   local = 'pg01';
-  /** If this is set, every check of the cluster fails with this error. */
+  /** If this is set, every attempt to read the cluster state fails with this error. */
   failure: Error | undefined;
   looks = 0;
   readonly hints: ClusterHint[] = [];
@@ -72,7 +72,7 @@ export class FakeManager implements ClusterManager {
     return Promise.resolve(this.local);
   }
 
-  /** Returns the result of one check of the cluster. Tests can replace this method. */
+  /** Returns the current cluster state. Tests can replace this method. */
   see(): Promise<Topology> {
     this.looks += 1;
     return this.failure === undefined ? Promise.resolve(this.topology) : Promise.reject(this.failure);

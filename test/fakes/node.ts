@@ -24,7 +24,7 @@ export const mandate: Mandate = {
   lockRevision: 9_007_199_254_740_993n,
 };
 
-/** What a primary answers to the call `inspect`. No part is missing, and no list at the top level is empty. */
+/** A sample answer of a primary to the API call `inspect`, with data in every section. */
 export function inspection(): NodeInspection {
   return {
     node: 'pg01',
@@ -79,7 +79,7 @@ export function inspection(): NodeInspection {
   };
 }
 
-/** A node behind the failover API. It records the calls that change something. */
+/** A fake of the gRPC service that `pgcm failover` calls on each node. It records the calls that change something. */
 export class FakeNode implements NodeService {
   /** All successful calls that change something, with their arguments. */
   readonly calls: unknown[][] = [];

@@ -28,11 +28,11 @@ type Reply = readonly [status: number, body: string];
 export class FakePatroni {
   readonly members: readonly FakeMember[];
   /**
-   * All requests except GET, each with the member that received it. The list omits requests that have no effect: those
-   * with the body `{}`, and those that schedule a switchover in the past.
+   * Every request that can change something, with the member that received it. The list omits GET requests, requests
+   * with the body `{}`, and switchovers that are scheduled in the past.
    */
   readonly changes: { readonly member: string; readonly method: string; readonly body: unknown }[] = [];
-  /** How often each page of each member was read. An example of a key is `pg01 /primary`. */
+  /** The number of GET requests for each member and path. An example of a key is `pg01 /primary`. */
   readonly reads = new Map<string, number>();
   version: 3 | 4 = 4;
   leader: string | undefined = 'pg01';
@@ -50,13 +50,13 @@ export class FakePatroni {
   ) => Reply | 'never' | 'half' | undefined = () => undefined;
   /** The requested switchover. GET /cluster shows it. */
   scheduled: { readonly at: string; readonly from: string; readonly to: string } | undefined;
-  /** How far the clocks of the members are ahead, in ms. */
+  /** How far the clocks of the members are ahead of pgcm's clock, in ms. */
   clock = 0;
   /** The fake delays all requests except GET by this time, in ms. */
   delay = 0;
   /**
-   * Called at the time for which a switchover was requested. The request is removed afterwards. By default, the
-   * candidate is promoted at once.
+   * Called when a scheduled switchover is due. The request is removed afterwards. By default, the candidate is promoted
+   * at once.
    */
   onSwitchover: (candidate: string) => void | Promise<void> = (candidate) => this.promote(candidate);
   readonly #servers: Server[] = [];

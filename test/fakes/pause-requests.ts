@@ -4,7 +4,10 @@ import type { PauseRequest } from '../../src/domain/switchover.js';
 import { Followers } from './followers.js';
 import type { FakeLock } from './lock.js';
 
-/** The pause request in memory. The request is removed when the failover lock is released or expires. */
+/**
+ * A fake of the etcd key through which a switchover asks all proxies to pause their clients. The request is removed
+ * when the failover lock is released or expires.
+ */
 export class FakePauseRequests implements PauseRequests {
   /** All requests that write() has stored, in order. */
   readonly written: PauseRequest[] = [];
@@ -25,10 +28,7 @@ export class FakePauseRequests implements PauseRequests {
     return this.#request;
   }
 
-  /**
-   * Simulates that another process writes the request. If `request` is undefined, the method simulates that the request
-   * was removed, because its switchover has ended.
-   */
+  /** Simulates that another process writes the request, or deletes it if `request` is undefined. */
   put(request: PauseRequest | undefined): void {
     if (request === undefined && this.#request === undefined) return;
     this.#revision += 1n;

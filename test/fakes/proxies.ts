@@ -38,7 +38,7 @@ export class FakeProxyRegistry implements ProxyRegistry {
     this.#followers.tell(this.#listing);
   }
 
-  /** Adds a proxy to the list of seen proxies, even if the proxy does not run now. */
+  /** Adds a proxy to the list of all proxies that have ever registered. This list includes stopped proxies. */
   see({ id, host }: Pick<ProxyState, 'id' | 'host'>): void {
     this.#seen.set(id, { id, host, since: '2026-01-01T00:00:00Z' });
   }

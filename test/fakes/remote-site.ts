@@ -35,10 +35,7 @@ const patient = {
  */
 export class RemoteSite {
   readonly patroni = new FakePatroni();
-  /**
-   * Provides the proxy, the lock, and the data in etcd except for the topology. The nodes of this fake cluster are not
-   * used.
-   */
+  /** Supplies a fake proxy, the failover lock and most etcd data. Its nodes are unused: `patroni` has the members. */
   readonly cluster = new FakeCluster();
   readonly topologies = new FakeTopologies(this.cluster.routes);
   readonly supervises: FakeSupervise[] = [];

@@ -22,16 +22,17 @@ interface FakeStandby {
 }
 
 /**
- * A primary with its walsenders, in memory. A walsender notices a change of synchronous_standby_names at once, unless
- * `slow` contains its standby. Backends notice the change at once, unless `checkpointerIsBusy` is true. `did` records
- * in order what the replication manager did.
+ * A fake primary with its walsenders, for tests of the code that chooses synchronous standbys. `did` lists the actions
+ * of that code in order. A change of synchronous_standby_names normally takes effect at once. To delay it for a
+ * walsender, add the standby to `slow`. To delay it for backends, set `checkpointerIsBusy`: in PostgreSQL, the
+ * checkpointer tells the backends whether commits must wait.
  */
 export class FakePrimary implements ReplicationControl {
   readonly did: string[];
   identity: PrimaryIdentity = { inRecovery: false, system: '7', timeline: 1 };
   names = '';
   flushed = 0x1000n;
-  /** Whether backends have noticed `names` and wait for standbys. */
+  /** Whether backends know that synchronous_standby_names is set, so that commits wait for standbys. */
   waits = false;
   checkpointerIsBusy = false;
   readonly slow = new Set<string>();
@@ -42,7 +43,7 @@ export class FakePrimary implements ReplicationControl {
   orphaned = false;
   readonly ended: number[] = [];
   readonly cancelled: number[] = [];
-  /** The session that holds the lock for changes of synchronous_standby_names. */
+  /** The session that holds the advisory lock for changes of synchronous_standby_names. */
   holder: FakeSession | undefined;
   /** Called before each change of synchronous_standby_names. */
   onNames: (names: string) => void = () => undefined;

@@ -14,7 +14,7 @@ export function run(
   return runSwitchover(context, { signal, of: () => sigint });
 }
 
-/** What a switchover has not cleaned up. */
+/** Returns what a switchover has left behind: paused PgBouncers, its request to move the primary, and its lock. */
 export function leftovers(cluster: FakeCluster): unknown {
   return { paused: [...cluster.paused], constraint: cluster.constraint, locked: cluster.locked };
 }
@@ -22,8 +22,8 @@ export function leftovers(cluster: FakeCluster): unknown {
 export const nothing = { paused: [], constraint: false, locked: false };
 
 /**
- * What the switchover did, in order: the first word of each entry in `cluster.deeds`, such as `pause`. `probe` and
- * `inspect` are left out. If several entries in a row begin with the same word, this word is listed once.
+ * Returns the kinds of actions that the switchover took, in order. For example, `pause pg01` and `pause pg02` in a row
+ * become one `pause`. The read-only calls `probe` and `inspect` are left out.
  */
 export function order(cluster: FakeCluster): readonly string[] {
   const kinds = cluster.deeds

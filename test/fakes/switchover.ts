@@ -59,8 +59,8 @@ export class FakeCluster {
   found: FoundLock | undefined;
   readonly lockLost = new AbortController();
   /**
-   * Functions that are called before an action takes effect, for example to make it fail or hang. The key is the
-   * beginning of the text of the action.
+   * Functions that are called before an action takes effect, for example to make it fail or hang. The key is a prefix:
+   * `pause` matches the action `pause pg01`.
    */
   readonly faults = new Map<string, (signal: AbortSignal) => Promise<void>>();
   /** Proxies that ignore pause requests and new addresses of the primary. */
@@ -87,7 +87,7 @@ export class FakeCluster {
     this.routes.put(this.addressOf(name));
   }
 
-  /** Registers a proxy. If there is a pause request, the proxy then follows the request. */
+  /** Registers a proxy. The proxy obeys a pause request that already exists. */
   join(id: string): void {
     this.proxies.put(proxyOf(id, { route: this.#route() }));
     this.#obey();

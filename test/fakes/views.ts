@@ -3,7 +3,7 @@ import { nextHealth } from '../../src/domain/replica-health.js';
 import { routeView, type ReplicaFallback, type RouteView } from '../../src/domain/route-view.js';
 import type { PublishedTopology } from '../../src/domain/switchover.js';
 
-/** The values for the templates while `host` is the published address of the primary. */
+/** Returns the variables for the proxy's config templates, with `host` as the address of the primary. */
 export function viewAt(
   host: string,
   topology?: PublishedTopology,

@@ -9,10 +9,13 @@ import { leaseLimit, orphanLimit } from './quorum.js';
 import { reportViolations } from './truth.js';
 
 const pauseExpiryMs = 25_000;
-/** Longer than a watchdog needs to restart a proxy. */
+/** The time allowed for the watchdog to restart a frozen proxy, with a safety margin. */
 const restartMs = 15_000;
 
-/** The checks after the fault. Checks that succeed sooner come first. Each check that waits has its own time limit. */
+/**
+ * The checks that run after the test has killed or frozen a process during a switchover. They are in the order in which
+ * the cluster recovers. Each check that waits has its own time limit.
+ */
 export const afterwards: readonly Check[] = [
   ['the lock of the switchover becomes free', lockIsFree],
   ['the clients of every PgBouncer get answers again', clientsRunAgain],

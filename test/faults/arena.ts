@@ -8,7 +8,7 @@ import { doublePrimaries, type Sample, type SamplerConfig, type SamplerRecord } 
 const intervalMs = 200;
 /** The programs that watch PostgreSQL (see Arena) end by themselves after this time, even if the test was killed. */
 const longestSeconds = 4 * 3_600;
-/** Samples that are older than this time say nothing about the current state. */
+/** primariesNow() ignores answers of PostgreSQL that are older than this. */
 const freshMs = 1_500;
 
 export interface Roles {

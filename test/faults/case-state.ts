@@ -5,7 +5,10 @@ import type { Marks } from './evidence.js';
 import type { ExpectedStatus } from './expectations.js';
 import type { Load } from './load.js';
 
-/** What is known about the running case. Times are those of machineClock(). */
+/**
+ * The state of the running test case, which kills or freezes one process during a switchover. All times come from
+ * machineClock().
+ */
 export interface CaseState {
   readonly arena: Arena;
   readonly faultCase: FaultCase;

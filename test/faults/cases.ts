@@ -41,9 +41,9 @@ export interface FaultCase {
 }
 
 /**
- * When the victim gets the signal: the most dangerous moment of each step. In `lock`, the command already has the lock.
- * In `pause`, all proxies have confirmed the pause. In `migrate`, the cluster manager has accepted the request, and
- * will move the primary.
+ * The test sends the signal at the most dangerous moment of each step. In `lock`, `pgcm failover` already holds the
+ * lock. In `pause`, all proxies have confirmed the pause. In `migrate`, the cluster manager has accepted the request,
+ * and will move the primary.
  */
 export const holdPointOf: Readonly<Record<StepName, HoldPoint>> = {
   check: 'begin',
@@ -86,13 +86,13 @@ export const subset: readonly FaultCase[] = [
   faultCase('etcd-leader', 'SIGSTOP', 'lock'),
   faultCase('etcd-member', 'SIGKILL', 'unlock'),
   faultCase('etcd-member', 'SIGSTOP', 'release'),
-  // The command dies after the move, so nobody reports that the primary has moved.
+  // `pgcm failover` dies after the primary has moved, but before it tells the proxies to resume their clients.
   faultCase('command', 'SIGKILL', 'release'),
 ];
 
 /**
- * The cluster manager moves the primary in the step `migrate`, and restarts the old primary in `rejoin`. So these cases
- * need Pacemaker. If pgcm itself runs PostgreSQL, the primary has moved before the test can kill a process.
+ * Cases in the steps `migrate` and `rejoin` need Pacemaker, which is slow enough for them. If pgcm itself runs
+ * PostgreSQL, the primary has already moved before the test can kill a process.
  */
 export function needsPacemaker({ step }: FaultCase): boolean {
   return step === 'migrate' || step === 'rejoin';

@@ -3,7 +3,7 @@ import type { Cluster } from '../acceptance/cluster.js';
 import type { FailoverRun } from '../acceptance/failover-run.js';
 import type { Load } from './load.js';
 
-/** The sizes of the log files when the case began. */
+/** The sizes of the log files at the start of a test case. A failure report shows only what was logged after that. */
 export type Marks = readonly { readonly host: string; readonly service: string; readonly size: number }[];
 
 const services = ['pgcm-supervise', 'pgcm-proxy', 'pgbouncer'];
@@ -22,7 +22,7 @@ export async function logMarks(cluster: Cluster): Promise<Marks> {
   return marks.flat();
 }
 
-/** The logs of this case and the errors of its clients, for people to read. */
+/** Returns the report for a failed test case: the logs, the errors of the clients, and the state of the cluster. */
 export async function evidenceOf(
   cluster: Cluster,
   marks: Marks,

@@ -10,13 +10,13 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *     3  refused by the checks, nothing has changed  5  failed after the primary had started to move
  *     6  done, but a clean-up is still needed        killed  no exit status and no report
  *
- *   command          Killed: it reports nothing. Frozen until its lock has expired: the result depends on the step. In
+ *   command          `pgcm failover`. Killed: it reports nothing. Frozen: its lock expires, so the step matters. In
  *                    `check`, it has no lock yet, so it succeeds. From `lock` to `pause`, it rolls back. In `pause`,
  *                    the clean-up may be incomplete, because the lock is gone. From `migrate` to `rejoin`, it must not
  *                    end with status 0. In `unlock`, the switchover is already complete, so status 0 is allowed.
  *   supervise-*      Killed: it is back after 2 s. Frozen: its watchdog restarts it after 10 s. `check` refuses the
  *                    switchover if a node does not answer. `checkpoint` and `rejoin` need supervise on the old
- *                    primary. The check that the new primary accepts writes needs supervise on the target.
+ *                    primary. The check that the new primary accepts writes needs supervise on that node.
  *   proxy-app        Killed: it is back after 2 s and handles the pause request. Frozen: it confirms nothing until its
  *                    watchdog restarts it. The restart takes longer than pause-timeout and resume-timeout.
  *   bouncer-app      Killed: it comes back without a pause, and its proxy pauses it again. Frozen: its console does not
@@ -84,8 +84,8 @@ export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostg
 }
 
 /**
- * Where the primary must be after this exit status. After the statuses 5 and 6, only the message of the command says
- * where the primary is.
+ * Returns which node must be the primary after `pgcm failover` has ended with this status. After the statuses 5 and 6,
+ * both the old primary and the target are allowed.
  */
 export function primaryAfter(status: ExpectedStatus, step: StepName): 'old' | 'target' | 'either' {
   if (status === 0) return 'target';

@@ -11,7 +11,7 @@ let holds = 0;
  */
 const acceptedWithinMs = 60_000;
 
-/** The pause after a refused switchover. Another attempt at once would only slow down the cluster. */
+/** The delay before the test retries a refused switchover. Immediate retries would only slow down the cluster. */
 export const refusedMs = 2_000;
 
 export interface HeldRunOptions {
@@ -30,8 +30,8 @@ export class HeldRun {
   ) {}
 
   /**
-   * Starts the switchover, and returns when the chosen step waits for release(). If the checks refuse the switchover,
-   * this method tries again, because the checks may succeed a little later on a busy machine.
+   * Starts the switchover, and returns when the chosen step waits for release(). Retries if `pgcm failover` refuses to
+   * start (status 3), because the cluster may be unhealthy for a moment on a busy machine.
    */
   static async at(
     cluster: Cluster,

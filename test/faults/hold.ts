@@ -4,7 +4,7 @@ import type { SwitchoverContext } from '../../src/switchover/context.js';
 import type { Step } from '../../src/switchover/pipeline.js';
 
 /**
- * The moments at which a test can make a step wait:
+ * The moments at which a test can make a step of `pgcm failover` wait:
  * - `begin`: The step has not done anything yet.
  * - `end`: The step has done everything, but has not returned.
  * - `answer` (only for `migrate`): The cluster manager has accepted the request, but the command does not know it yet.
@@ -69,8 +69,8 @@ function holdAnswers(context: SwitchoverContext, hold: Hold): void {
 }
 
 /**
- * Waits until the step may continue. At `begin` and `end`, an interrupt or a lost lock also ends this wait, as it would
- * end a normal step.
+ * Waits until the test deletes `hold.file`. At the points `begin` and `end`, the wait also ends if `pgcm failover` is
+ * interrupted or loses its lock.
  */
 async function released(hold: Hold, signal: AbortSignal): Promise<void> {
   hold.tell(hold);

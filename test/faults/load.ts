@@ -13,7 +13,7 @@ const longestSeconds = 900;
 
 /**
  * Clients that write through PgBouncers. Each client inserts one row at a time, reconnects after an error, and never
- * repeats a statement. Every acknowledged row must exist for ever.
+ * repeats a statement. lost() finds acknowledged rows that are missing afterwards.
  */
 export class Load {
   readonly startedAt = machineClock();

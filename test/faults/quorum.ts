@@ -35,8 +35,8 @@ export async function regainQuorum(cluster: Cluster): Promise<void> {
 }
 
 /**
- * Waits until no switchover holds the lock, and supervise has withdrawn the request of the switchover. The lock becomes
- * free later than usual, because a new leader of etcd extends all leases.
+ * Waits until no switchover holds the lock, and `pgcm supervise` has cancelled the request to move the primary. The
+ * lock becomes free later than usual, because a new leader of etcd extends all leases.
  */
 export async function untilNothingIsLeft(cluster: Cluster): Promise<void> {
   await eventually(async () => (await cluster.locks()).length === 0, {

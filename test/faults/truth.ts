@@ -6,8 +6,8 @@ import type { FaultCase } from './cases.js';
 import type { ExpectedStatus } from './expectations.js';
 
 /**
- * Checks that the exit status, the log and the report in etcd agree.
- * @throws Error that lists the differences
+ * Checks that the exit status of `pgcm failover` agrees with its log, and with the report that it stores in etcd.
+ * Throws an error that lists the differences.
  */
 export async function reportViolations(
   cluster: Cluster,
@@ -24,14 +24,14 @@ export async function reportViolations(
 }
 
 /**
- * Whether there must be a report. A killed command writes no report, and an etcd cluster without a leader accepts no
- * report. A command that was frozen may write a report even without its lock, but does not have to.
+ * Whether etcd must contain a report of this switchover. The report may be missing if the test has killed or frozen
+ * `pgcm failover` itself, or an etcd member.
  */
 function mustReport({ victim }: FaultCase): boolean {
   return victim !== 'command' && !victim.startsWith('etcd-');
 }
 
-/** @param required whether a missing report is an error. A switchover that the checks refused never needs a report */
+/** @param required whether a missing report is an error. Ignored for a refused switchover (status 3). */
 export function contradictions(
   status: ExpectedStatus | undefined,
   logged: unknown,

@@ -63,7 +63,10 @@ async function etcdLeader({ cluster }: Arena): Promise<string> {
   return leader?.host.name ?? assert.fail('etcd has no leader');
 }
 
-/** The etcd member to which client01 has the most connections, or the member on pg01 if there are no connections. */
+/**
+ * Returns the etcd member that `pgcm failover` probably uses: the one with the most connections from its host,
+ * client01. Returns pg01 if there are no connections.
+ */
 async function etcdMemberOfCommand({ cluster }: Arena): Promise<string> {
   const lines = await cluster.output('client01', 'ss', '-tnH', 'state', 'established', 'dport = :2379');
   const peers = [...lines.matchAll(/(10\.77\.0\.\d+):2379/g)].map(([, address = '']) => address);

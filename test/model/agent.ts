@@ -19,8 +19,10 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The resource agent. On each member, Pacemaker calls the agent for one action at a time. Any call can hang. "The
- * record" is the key in etcd that says who is the primary and who may be promoted. "The barrier" is a value of
+ * Simulates pgcm's resource agent for Pacemaker, and returns what the agent can do next on this member. Pacemaker calls
+ * the agent for one action at a time. Any call can hang.
+ *
+ * "The record" is the key in etcd that says who is the primary and who may be promoted. "The barrier" is a value of
  * synchronous_standby_names that makes all commits wait. rules.ts lists the rules by number.
  */
 export function agentSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
@@ -114,7 +116,10 @@ function promote(state: State, id: MemberId): readonly ModelStep[] {
   return [reliable(what, withAgent(next, id, { stage: 'promoted', session: true }))];
 }
 
-/** The agent confirms the promotion with a second compare-and-set. If the agent gets no answer, it tries again. */
+/**
+ * Confirms the promotion: the agent writes this member into the record as the new primary, with a compare-and-set. If
+ * etcd does not answer, the agent tries again.
+ */
 function confirm(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent } = memberOf(state, id);
   const { record } = state;
@@ -197,8 +202,8 @@ function stopped(state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * The monitor call stops a standby that has diverged and does not stream. The timeline history of the primary shows
- * that such a standby can never stream from this primary.
+ * Pacemaker's periodic `monitor` action stops a standby that has diverged from the primary. Such a standby cannot
+ * stream again until pg_rewind has repaired it.
  */
 function restartDiverged(state: State, id: MemberId): readonly ModelStep[] {
   const { postgres } = memberOf(state, id);
@@ -218,8 +223,8 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 }
 
 /**
- * Rule 15: a member removes itself from the record before pg_rewind changes its data. Rule 9-rewind: pg_rewind copies
- * only from a primary whose promotion is confirmed in etcd.
+ * Rule 15: before pg_rewind changes its data, a member removes itself from the members that may be promoted. Rule
+ * 9-rewind: pg_rewind copies only from a primary whose promotion is confirmed in etcd.
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;

@@ -11,8 +11,8 @@ import type { Bounds, World } from './world.js';
 import { noFaults } from './world.js';
 
 /**
- * A scenario of the model: a small cluster and its possible faults. `limits` may stop the search before it has reached
- * all states.
+ * A scenario for the model checker: a small cluster and its possible faults. The checker searches all states that this
+ * cluster can reach, unless `limits` stops it earlier.
  */
 export interface Arena {
   readonly about: string;
@@ -26,7 +26,7 @@ export interface Arena {
    * new primary lacks.
    */
   readonly diverged?: boolean;
-  /** Whether to check that the cluster never gets stuck. */
+  /** Whether to check that the cluster can always recover, and accept commits again. */
   readonly liveness: boolean;
   readonly limits: Limits;
   /** pgcm runs PostgreSQL itself, without Pacemaker. */
@@ -212,7 +212,7 @@ export interface Run {
   readonly ms: number;
 }
 
-/** @param table the decision table for arenas with the native cluster manager */
+/** @param table the rules by which `pgcm supervise` chooses its next action. Used only without Pacemaker. */
 export function runArena(
   arena: Arena,
   without: readonly Rule[],

@@ -30,9 +30,8 @@ function clusterSteps(world: World, state: State): readonly ModelStep[] {
 }
 
 /**
- * Defines the check that a cluster does not get stuck. After a fault, a new primary may need a new timeline. So this
- * check allows two timelines more than the scenario. Otherwise a cluster that has used all its timelines would seem to
- * be stuck.
+ * Defines the check that the cluster can always recover, and accept commits again. Each scenario limits the number of
+ * timelines, but a recovery may need further promotions. So this check allows two extra timelines.
  */
 export function clusterLiveness(world: World): Liveness<State> {
   const timelines = world.bounds.timelines + 2;
@@ -45,8 +44,8 @@ export function clusterLiveness(world: World): Liveness<State> {
 }
 
 /**
- * The state after a failover. A is the new primary. The other members have two commits that A lacks. Clients never got
- * an acknowledgement for these commits, because the old primary was still waiting for A to receive them.
+ * The state after a failover. Member A is the new primary. The other members have two commits that A lacks. Clients
+ * never got an acknowledgement for these commits, because the old primary was still waiting for A to receive them.
  */
 export function afterFailover(world: World): State {
   const start = running(world, bit(0));

@@ -70,8 +70,8 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 }
 
 /**
- * The streaming standbys that may be promoted. A standby is left out if a pending write to etcd is about to take away
- * its right to be promoted.
+ * Returns the standbys that stream from this primary and may be promoted. They must still be promotable after the
+ * primary has crashed. The result omits a standby whose removal from the list in etcd has already begun.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

@@ -32,7 +32,7 @@ test('two identical unanswered writes count as one write', () => {
   assert.equal(sentInDoubt(sentInDoubt(start, alone), alone).late.length, 1);
 });
 
-test('a process that has read an outdated version of the record in etcd cannot overwrite the record', () => {
+test('a process cannot overwrite an etcd key that has changed since the process read it', () => {
   const growing = { ...idle, stage: 'proven', fresh: true, session: true, wanted: 0b11 } as const;
   const before = withMember(start, 0, { manager: growing });
   const steps = (state: State) =>

@@ -4,15 +4,16 @@ import type { World } from './world.js';
 import type { Backup, EntitlementRecord, Member, MemberId, State } from './state.js';
 
 /**
- * In etcd, a compare-and-set succeeds only if the record has not changed since the process read it. etcd compares
- * revisions. The model uses a flag `fresh` for each process instead. This flag is cleared when another process writes
- * the record. A delayed write can take effect only until another write succeeds, because every write changes the
- * revision.
+ * Simulates "the record": the etcd key that says who is the primary and who may be promoted. Every write is a
+ * compare-and-set, which succeeds only if the record has not changed since the process read it. Real etcd compares
+ * revisions. The model instead gives each process a flag `fresh`, which is cleared when another process writes.
+ *
+ * A write that got no answer may still take effect later, but only until another write succeeds.
  */
 
 /**
- * A process has written the record. So the delayed writes can no longer take effect.
- * @param by the member that knows of this write. Undefined: the answer was lost
+ * Returns the state after a successful write, which makes all delayed writes fail. `by` is the member that wrote. It is
+ * undefined if the writer never got etcd's answer.
  */
 export function written(state: State, record: EntitlementRecord, by?: MemberId): State {
   const { backup } = state;
@@ -39,8 +40,9 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * Whether another member has seen a newer record than the one in etcd. Only the native cluster manager asks the other
- * members about this. A member answers even if its PostgreSQL is down.
+ * Whether another member has seen a newer record than the one in etcd, as after a restore of etcd. This member must
+ * then leave the record unchanged. pgcm asks the other members only if it runs PostgreSQL itself. They answer even if
+ * their PostgreSQL is down.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

@@ -5,8 +5,8 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * Creates a test for each chosen scenario (arenas.ts). With all rules in force, the test searches for lost commits and
- * for clusters that get stuck. It prints how many states it has searched.
+ * Creates a test for each chosen scenario (arenas.ts). The test simulates the complete failover protocol. It searches
+ * for lost commits, and for states from which the cluster cannot recover. It prints how many states it has searched.
  */
 export function testArenas(chosen: (arena: Arena) => boolean): void {
   describe('with all rules, the model finds no problem', () => {

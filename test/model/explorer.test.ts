@@ -113,7 +113,7 @@ describe('the search through all states', () => {
     assert.deepEqual(words(finding), []);
   });
 
-  test('fails if one state has different steps each time, because then the path to a state cannot be reconstructed', () => {
+  test('fails if the model is not deterministic, because the path to a state cannot be reconstructed then', () => {
     let calls = 0;
     const impure: Model<Jugs> = {
       ...jugs,
@@ -149,7 +149,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.equal(finding.kind, 'nothing');
   });
 
-  /** Counts up from 0 to `most`. It can also go from 2 back to 0, but this step may never happen. */
+  /** Counts up from 0 to `most`. A step from 2 back to 0 is possible, but not guaranteed. */
   const counter = (most: number, isReliable: (from: number) => boolean): Model<{ readonly n: number }> => ({
     initial: [{ n: 0 }],
     key: ({ n }) => String(n),
@@ -159,7 +159,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     ],
   });
 
-  test('a state counts as stuck if every way out needs a step that may never happen', () => {
+  test('a state counts as stuck if every way out needs a step that is not guaranteed', () => {
     const model = counter(3, (n) => n !== 1);
     const goal = ({ n }: { readonly n: number }) => n === 3;
     const { finding } = explore(

@@ -2,8 +2,8 @@ import { IntList } from './int-list.js';
 import { findStuck } from './liveness.js';
 
 /**
- * One event, for example an action of a process. `reliable` means that the event happens sooner or later, so the
- * cluster may depend on this event to work again after a fault.
+ * One event, for example an action of a process. A `reliable` event is guaranteed to happen sooner or later, such as a
+ * restart of PostgreSQL. Only such events count when the search checks whether the cluster can recover.
  */
 export interface Step<S> {
   readonly what: string;
@@ -30,8 +30,8 @@ export interface Liveness<S> {
   readonly shouldRecover: (state: S) => boolean;
   readonly goal: (state: S) => boolean;
   /**
-   * Returns the possible next steps, with wider limits than in the first search. A state may seem stuck only because
-   * the limits were too narrow, so the search then tries these steps.
+   * Like Model.steps, but with wider limits, for example more timelines. The search uses these steps before it reports
+   * a state as stuck, because the limits of the model may be the only obstacle.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }
@@ -56,9 +56,7 @@ export interface Exploration<S> {
   readonly states: number;
   readonly steps: number;
   readonly depth: number;
-  /**
-   * Whether the search ended without reaching a limit. If it also found no forbidden state, it has reached every state.
-   */
+  /** False if the search stopped at the limit for states or depth. */
   readonly complete: boolean;
 }
 

@@ -5,11 +5,10 @@ import type { IntList } from './int-list.js';
 const maxRecoveryStates = 200_000;
 
 /**
- * Finds the first state that should recover but cannot.
- *
- * The first search starts at the states in which the cluster works, and goes backwards along the steps that are sure to
- * happen. If it misses a state, that state may still be able to recover, for example with one more timeline than the
- * scenario allows. So a second search starts at this state, and uses wider limits.
+ * Finds the first state from which the cluster should recover, but cannot. This takes two searches. The first goes
+ * backwards from all working states, along the events that are guaranteed to happen. Every state that it reaches can
+ * recover. The remaining states may only need wider limits, such as one more timeline. So a second search goes forwards
+ * from each of them, with wider limits.
  */
 export function findStuck<S>(
   all: readonly S[],
@@ -48,7 +47,7 @@ function reachesGoal<S>(all: readonly S[], reliable: IntList, goal: (state: S) =
   return live;
 }
 
-/** The steps, sorted by target. The sources of the steps to `n` are sources[first[n]] to sources[first[n + 1] - 1]. */
+/** Indexes the predecessors of each state. Those of state `n` are `sources.slice(first[n], first[n + 1])`. */
 function sourcesByTarget(count: number, pairs: IntList) {
   const first = new Int32Array(count + 1);
   for (let at = 1; at < pairs.length; at += 2) bump(first, pairs.at(at) + 1);

@@ -7,10 +7,10 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * The replication manager of `pgcm supervise`. The real manager checks PostgreSQL, reads the etcd record that says who
- * may be promoted, and then updates this record. In the model, these three actions are a single step, unless the
- * manager changes settings of PostgreSQL before it writes. This simplification is safe, because etcd refuses the write
- * if the record has changed.
+ * Simulates the replication manager: the part of `pgcm supervise` that chooses the synchronous standbys. The real
+ * manager checks PostgreSQL, reads "the record" (the etcd key that says who may be promoted), and then updates it. The
+ * model treats these three actions as one event, unless the manager changes a PostgreSQL setting in between. This
+ * simplification is safe, because etcd refuses the write if the record has changed.
  */
 export function managerSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { manager, frozen, postgres } = memberOf(state, id);
@@ -40,7 +40,7 @@ export function managerSteps(world: World, state: State, id: MemberId): readonly
   return steps;
 }
 
-/** An idle manager checks PostgreSQL, takes the lock, reads the record and decides what to do. */
+/** An idle manager checks PostgreSQL, takes an advisory lock, reads the record and decides what to do. */
 function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;
   const { postgres, manager } = memberOf(state, id);
@@ -85,8 +85,8 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * The current manager takes the advisory lock. If another session has this lock, the manager ends that session. Without
- * rule 2 (see rules.ts), there is no lock.
+ * The current manager takes the advisory lock that protects synchronous_standby_names. If another session has this
+ * lock, the manager ends that session. Without rule 2 (see rules.ts), there is no lock.
  */
 function locked({ rules }: World, state: State, id: MemberId): State {
   if (!rules['2']) return state;

@@ -12,17 +12,14 @@ function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   );
 }
 
-/**
- * The member that first tries to become the primary. All members agree on the order, so exactly one candidate is the
- * first.
- */
+/** Returns the member that tries first to become the primary. Also asserts that no two members have the same rank. */
 function first(candidates: readonly Candidate[]): Candidate {
   const order = candidates.map(({ name }) => placeOf(name, candidates));
   assert.deepEqual([...order].sort(), [0, 1, 2], JSON.stringify(candidates.map(String)));
   return candidates[order.indexOf(0)] ?? assert.fail();
 }
 
-test('a member that cannot be promoted never blocks the others, whatever WAL the members have', () => {
+test('if the promotion of a member fails, the others try next, even if they have less WAL', () => {
   for (const positions of combinations([0n, 1n, 2n])) {
     for (const works of combinations([true, false])) {
       if (!works.includes(true)) continue;

@@ -6,8 +6,9 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * The expected result if one row is removed from pgcm's decision table. An object names the scenario (`arena`) and the
- * problem that the model must find (`leads`). A string explains why the model finds no problem.
+ * `pgcm supervise` chooses its next action from a decision table. This type is the expected result if one row of that
+ * table is removed. An object names the scenario (`arena`) and the problem that the model must find (`leads`). A string
+ * explains why the model finds no problem.
  */
 type Absence = { readonly arena: ArenaName; readonly leads: RegExp | 'stuck' } | string;
 

@@ -9,9 +9,9 @@ import type { ModelStep, World } from './world.js';
 import { possible, reliable } from './world.js';
 
 /**
- * The steps that `pgcm supervise` can do next on this member, with the native cluster manager. The function `decide` of
- * pgcm chooses the action. Most actions consist of the same steps as in the resource agent. pgcm can be killed after
- * each step.
+ * Returns what `pgcm supervise` can do next on this member, when pgcm itself runs PostgreSQL. The production function
+ * `decide` chooses the action. Most actions reuse the steps of the simulated Pacemaker agent (agent.ts). pgcm can be
+ * killed after each step.
  */
 export function nativeSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -29,8 +29,8 @@ export function nativeSteps(world: World, state: State, id: MemberId): readonly 
 }
 
 /**
- * The steps that can follow from a decision. A member may know the state only partly, so it can have several views of
- * the same state. Each view can lead to another decision.
+ * Returns the steps for every decision that this member could make. A "view" is what a member believes about the
+ * cluster. A view can be wrong, so the model tries several views of the same state.
  */
 function choices(world: World, state: State, id: MemberId): readonly ModelStep[] {
   if (memberOf(state, id).lost) return [];
@@ -39,7 +39,7 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A member may act on a wrong view, but this may also never happen. So recovery must not depend on such a step.
+    // A member is not guaranteed to have a wrong view. So the recovery of the cluster must not rely on such a step.
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -80,7 +80,7 @@ interface Possible {
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;
   const known = trueView(state, id);
-  // If a member has claimed a promotion but does not complete it, the other members stop waiting after some time.
+  // A member announces (claims) its promotion in etcd. If it never finishes, the others eventually ignore the claim.
   const late = known.isClaimed ? [{ ...known, isClaimed: false }] : [];
   const right = [known, ...late];
   const wrong = right.flatMap((view): readonly View[] => [

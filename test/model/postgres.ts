@@ -6,7 +6,7 @@ import { canStream, commitsIn, connectsBriefly, letterOf, lettersOf } from './wa
 import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
-/** What PostgreSQL and its clients do. */
+/** Returns the events that the simulated PostgreSQL on this member, or its clients, can cause next. */
 export function postgresSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { postgres } = memberOf(state, id);
   switch (postgres.run) {

@@ -10,16 +10,15 @@ import { commitsIn, lettersOf, timelineOf } from './wal.js';
  * @returns a description of the problem, or undefined
  */
 export function broken(state: State): string | undefined {
-  // After a restore of etcd, its record of who may be promoted is outdated. That does no harm as long as nobody relies
-  // on it.
+  // After etcd was restored from a backup, its list of promotable members may be outdated. Skip the checks until a
+  // member writes to etcd again, because only then has somebody acted on the outdated list.
   if (state.distrust !== 0) return undefined;
   return lost(state) ?? wronglyEntitled(state) ?? needlesslyWithdrawn(state);
 }
 
 /**
- * Every acknowledged commit must exist on the confirmed primary, which is the primary that the record in etcd names.
- * This check also detects two primaries that acknowledge different commits, because only one of these primaries is
- * confirmed.
+ * Every acknowledged commit must exist on the confirmed primary, which is the primary that etcd names. This check also
+ * detects two primaries that acknowledge different commits, because only one of these primaries is confirmed.
  */
 export function lost({ record, members, acknowledged }: State): string | undefined {
   const primary = members[record.primary];
@@ -54,7 +53,7 @@ function needlesslyWithdrawn({ record, members }: State): string | undefined {
 
 /** Whether the cluster must be able to recover: at least one member that may be promoted still exists. */
 export function shouldRecover({ record, members, distrust }: State): boolean {
-  // After a restore of etcd, an administrator has to choose a member.
+  // After etcd was restored from a backup, an administrator must choose the primary with `pgcm adopt`.
   if (distrust !== 0) return false;
   return members.some(({ lost: gone }, id) => !gone && has(record.entitled, id));
 }

@@ -19,8 +19,8 @@ const lostByPrimary = /an acknowledged commit is missing on the confirmed primar
 const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but may not be promoted any more/;
 
 /**
- * For each rule: the scenario (arena) that shows why the rule is needed, and the problem that the model finds without
- * the rule.
+ * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. This table names the
+ * scenario, and the problem that the model must then find.
  */
 const absences: Record<Rule, Absence> = {
   '1': { arena: 'pair', leads: entitledWithout },

@@ -1,7 +1,10 @@
 /**
- * The rules of the protocol. The model can leave out any rule, to show why this rule is needed. The documentation uses
- * the same numbers. A suffix, as in `3-flush`, names a part of a rule. "The record" is the key in etcd that says who is
- * the primary and who may be promoted.
+ * The rules of the failover protocol. The model can leave out any rule, to show why this rule is needed. The
+ * documentation uses the same numbers. A suffix, as in `3-flush`, names a part of a rule.
+ *
+ * "The record" is the key in etcd that says who is the primary and who may be promoted. "A write" changes this key.
+ * "The barrier" is a value of synchronous_standby_names that makes all commits wait. "The agent" is pgcm's resource
+ * agent for Pacemaker, and "the monitor call" is its periodic health check.
  */
 export const rules = {
   '1': 'after a write without an answer, only another compare-and-set shows whether the write took effect; a read does not',

@@ -32,7 +32,8 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
   const { stage, fresh, session, position } = manager;
   switch (stage) {
     case 'idle':
-      // An old session matters only if the model leaves out rule 5 (see rules.ts).
+      // With rule 5 (rules.ts), supervise looks for lost standbys on a new connection, so its old session is
+      // irrelevant.
       return session && rules['5'] ? idle : manager;
     case 'closing':
     case 'altered':
@@ -73,13 +74,13 @@ function simplifiedAgent(
 }
 
 /**
- * With rule 7, every start of PostgreSQL overwrites synchronous_standby_names. So `names` matters only on a running
- * standby or primary.
+ * With rule 7 (rules.ts), every start of PostgreSQL overwrites synchronous_standby_names. So `names` matters only on a
+ * running standby or primary.
  */
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;
-  // Without rule 10, the other members still wait for the last WAL entry of a lost primary. So keep its WAL.
+  // Without rule 10, a promotion waits for the shutdown checkpoint of a lost primary. So keep the WAL of that primary.
   const wal = lost && rules['10'] ? '' : postgres.wal;
   if (names === postgres.names && wal === postgres.wal) return postgres;
   return { ...postgres, names, wal };

@@ -4,12 +4,12 @@ import type { Commits, Wal } from './wal.js';
 export type MemberId = number;
 export const nobody = -1;
 
-/** A set of members, as bits. As the value of synchronous_standby_names, it can also contain the barrier. */
+/** A set of members, as bits. As a value of synchronous_standby_names, it can also contain `barrier` (see below). */
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
- * ever connect: FIRST 1000 (names). Without rule 3-count, the barrier is a name that no standby has: FIRST n (names,
- * barrier).
+ * ever connect: FIRST 1000 (names). If rule 3-count (rules.ts) is switched off, the model uses a weaker barrier. It
+ * only adds a name that no standby has: FIRST n (names, barrier).
  */
 export const barrier: Names = 128;
 
@@ -63,9 +63,9 @@ export interface Postgres {
 
 /**
  * The replication manager in `pgcm supervise` on a primary. Its stages:
- * idle: the manager has no plan
+ * idle: no change is in progress
  * closing: the barrier is set, but the list still contains the old names
- * altered: the barrier and the new names are set; the manager waits for the proof that commits wait
+ * altered: the barrier and the new names are set; the manager checks with a test commit that commits wait
  * proven: the manager waits until the new standby has flushed enough WAL, and then writes the record
  * recorded: the record is written; the manager must still set synchronous_standby_names
  * rollback: exists only without rule 1
@@ -75,23 +75,26 @@ export interface Manager {
   readonly stage: 'idle' | 'closing' | 'altered' | 'proven' | 'recorded' | 'rollback' | 'unrecorded';
   /** No other process has written the record since this manager read it. */
   readonly fresh: boolean;
-  /** The manager has a connection to PostgreSQL that holds the lock. */
+  /** The manager has a connection to PostgreSQL that holds the advisory lock for synchronous_standby_names. */
   readonly session: boolean;
   /** The members that may be promoted if the plan of the manager succeeds, including the primary. */
   readonly wanted: Names;
   /**
-   * Where the WAL of the primary ended when the manager had proved that commits wait. A new standby must flush the WAL
-   * up to here.
+   * The WAL position of the primary once the barrier was known to block all commits. A standby that has flushed up to
+   * here has every acknowledged commit.
    */
   readonly position: number;
 }
 
-/** A call of the resource agent. `ready`: no call is running. `fresh` and `session` mean the same as in Manager. */
+/**
+ * The progress of a promotion or a rewind on this member. `ready`: neither is running. `fresh` and `session` mean the
+ * same as in Manager.
+ */
 export interface Agent {
   readonly stage: 'ready' | 'claimed' | 'promoted' | 'confirmed' | 'withdrawn' | 'rewinding';
   readonly fresh: boolean;
   readonly session: boolean;
-  /** The timeline number that the agent has claimed. */
+  /** The timeline number that this member has reserved in etcd for its promotion. */
   readonly timeline: number;
   /** The primary from which pg_rewind copies. */
   readonly source: MemberId;

@@ -9,7 +9,7 @@ import { nameOf } from './state.js';
 import type { ModelStep, World } from './world.js';
 import { noFaults } from './world.js';
 
-/** Formats the result of a search: one line for each event, and one line for each change of the record in etcd. */
+/** Formats the result of the model checker: the events that lead to a problem, and their changes to etcd. */
 export function storyLines({ world, exploration }: Run): readonly string[] {
   const { finding } = exploration;
   if (finding.kind === 'nothing') return ['The model found no problem.'];
@@ -40,9 +40,9 @@ function stepLines(
 }
 
 /**
- * Clients may not notice a forbidden state immediately. This function searches for the shortest list of events after
- * which clients notice that a commit is lost. It allows only crashes as new faults, and one timeline more than the
- * first search.
+ * A forbidden state may not harm clients yet: for example, a promotable standby lacks a commit. This function finds the
+ * shortest continuation in which clients really lose that commit. It allows only crashes as further faults, and one
+ * extra timeline.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;

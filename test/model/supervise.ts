@@ -51,8 +51,8 @@ export class Supervise {
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
     if (count(standbys) > this.world.bounds.standbys) return [];
-    // Set the barrier before the new names. Otherwise a walsender that still uses the old list of two names would count
-    // the new standby in place of a missing standby.
+    // With several synchronous standbys, set the barrier first and the names later. Walsenders reload the setting at
+    // different times. One that still uses FIRST 2 (B, C) could otherwise count the new standby D in place of C.
     const closes = this.seesCopies() && !this.isClosed();
     const names = (closes ? this.member.postgres.names : standbys) | barrier;
     const stage = closes ? 'closing' : 'altered';
@@ -77,7 +77,8 @@ export class Supervise {
   }
 
   /**
-   * Proves that the barrier works: the commit of a test row must still wait after all standbys have flushed this row.
+   * Proves that the barrier is in effect. supervise makes a test commit, which must still wait after all standbys have
+   * flushed it.
    */
   prove(): readonly ModelStep[] {
     const { postgres } = this.member;
@@ -93,7 +94,7 @@ export class Supervise {
       : [];
   }
 
-  /** Whether every walsender has a connected standby that has flushed the test row. */
+  /** Whether every walsender has a connected standby that has flushed the test commit. */
   private allHaveFlushed(): boolean {
     const { senders, oldSenders, wal } = this.member.postgres;
     return (
@@ -109,8 +110,8 @@ export class Supervise {
   /**
    * Whether all walsenders are unable to release waiting commits. Each walsender has its own copy of
    * synchronous_standby_names. It releases nothing if this copy contains the barrier, or lacks its standby. The real
-   * `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead, because the barrier
-   * increases this number for every standby.
+   * `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead, because the real
+   * barrier moves every standby to a later position in the list.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -118,7 +119,9 @@ export class Supervise {
     );
   }
 
-  /** Whether the walsenders' own copies of the list matter. They do not matter if the list has at most one name. */
+  /**
+   * Whether supervise must wait until each walsender has reloaded the list. With one synchronous standby, it need not.
+   */
   private seesCopies(): boolean {
     return this.world.rules['3-copies'] && this.world.bounds.standbys > 1;
   }
@@ -144,7 +147,9 @@ export class Supervise {
       : [];
   }
 
-  /** Removes a standby. Rule 4: the manager writes the record in etcd before it changes PostgreSQL. */
+  /**
+   * Removes a synchronous standby. Rule 4: etcd must stop listing it as promotable before commits stop waiting for it.
+   */
   shrink(wanted: Names, why: string): readonly ModelStep[] {
     if (this.world.rules['4']) return this.record(wanted, why);
     const names = namesFor(this.world, this.id, wanted);
@@ -182,8 +187,8 @@ export class Supervise {
   }
 
   /**
-   * Sets synchronous_standby_names to the standbys that the record in etcd lists. With rule 3-copies, the manager first
-   * sets these names together with the barrier.
+   * Sets synchronous_standby_names to the standbys that etcd lists as promotable. With rule 3-copies, the barrier stays
+   * in the setting until every walsender has reloaded it.
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;
@@ -206,8 +211,9 @@ export class Supervise {
   }
 
   /**
-   * Used only if the model leaves out rule 1. After a write without an answer, the manager reads the record. If the
-   * record does not contain this write, the manager undoes its change of synchronous_standby_names.
+   * Used only if the model leaves out rule 1. If etcd did not answer a write, supervise reads the key again. If the
+   * write is not there, supervise undoes its change of synchronous_standby_names. This is unsafe, because the write may
+   * still take effect later.
    */
   settleByReading(): ModelStep {
     return this.manager.fresh && this.maySet()

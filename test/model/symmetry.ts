@@ -12,7 +12,7 @@ import type {
 import { barrier, bit, has, memberOf, nobody } from './state.js';
 
 /**
- * No rule prefers a member because of its name. So states that differ only in the names of the members count as one
+ * The simulated protocol treats all members alike. So states that differ only in the names of the members count as one
  * state. To find such states, the members are sorted by some of their properties. If these properties are equal, the
  * members keep their order. In this case, the same state may be explored more than once, which only costs time.
  */

@@ -26,7 +26,8 @@ export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): nu
   let released = none;
   for (const own of walsenders) {
     if (!has(own.names, own.standby)) continue;
-    // FIRST 1000 (names) waits for ever. Without rule 3-count, two walsenders can satisfy FIRST 2 (name, barrier).
+    // pgcm blocks all commits with FIRST 1000 (names). Without rule 3-count (rules.ts), it would only add an unknown
+    // name, as in FIRST 2 (b, barrier). But two connections of b satisfy that value.
     if (rules['3-count'] && (own.names & barrier) !== 0) continue;
     const first = candidates(walsenders, own).slice(0, count(own.names));
     if (first.length < count(own.names) || !first.includes(own)) continue;
@@ -42,7 +43,7 @@ function candidates(walsenders: readonly Walsender[], own: Walsender): readonly 
     .sort((a, b) => place(a) - place(b) || isOwn(b) - isOwn(a) || b.flushed - a.flushed);
 }
 
-/** The place of a standby in the list of its walsender. The barrier (see state.ts) always comes last. */
+/** The position of a standby in its walsender's copy of synchronous_standby_names, like sync_priority. */
 function place({ names, standby }: Walsender): number {
   return count(names & ((1 << standby) - 1));
 }

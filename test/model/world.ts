@@ -10,9 +10,7 @@ export interface Faults {
   readonly orphans: boolean;
   /** A replication connection breaks. The walsender may keep running. */
   readonly cut: boolean;
-  /**
-   * How many writes to etcd can be in doubt at the same time. Such a write got no answer, and may take effect later.
-   */
+  /** The maximum number of unanswered writes to etcd at one time. Such a write may still take effect later. */
   readonly doubt: number;
   /** `pgcm supervise` freezes in the middle of a change. A new process takes over, and later the old one continues. */
   readonly successor: boolean;
@@ -53,12 +51,12 @@ export interface Bounds {
 
 export interface World {
   readonly rules: Rules;
-  /** The decision table of the native cluster manager. Undefined: a resource agent and Pacemaker run PostgreSQL. */
+  /** The rules by which pgcm chooses its next action if it runs PostgreSQL itself. Undefined with Pacemaker. */
   readonly native?: readonly Decision[] | undefined;
   readonly bounds: Bounds;
 }
 
-/** A step of the model, in the form that explorer.ts needs. */
+/** One event in the simulated cluster, with its description and the resulting state. */
 export interface ModelStep {
   readonly what: string;
   readonly next: State;

@@ -9,17 +9,14 @@ import { packageFile } from '../../src/util/package-root.js';
 
 export type Pairs = Readonly<Record<string, string>>;
 
-/**
- * The contents of a Pacemaker configuration. They do not depend on the tool (crm or pcs) that creates the
- * configuration.
- */
+/** A parsed Pacemaker configuration. Tests use it to check that the crm and pcs versions configure the same cluster. */
 export interface Meaning {
   readonly resource: string;
   readonly properties: Pairs;
   readonly parameters: Pairs;
   readonly meta: Pairs;
   readonly clone: Pairs;
-  /** The key consists of the name, the interval and the role. Some operations have no role. */
+  /** The settings of each operation. A key consists of the operation's name, interval and optional role. */
   readonly operations: Readonly<Record<string, Pairs>>;
 }
 

@@ -10,9 +10,8 @@ const hints: readonly ClusterHint[] = [
 ];
 
 /**
- * Gives the cluster manager each hint once. (A hint says what pgcm expects to happen next.) Returns the first `count`
- * reports of the cluster manager. Each report contains the state of the cluster, or the error that prevented pgcm from
- * reading this state.
+ * Returns the results of the first `count` attempts to read the cluster state. Each result is a state or an error. The
+ * function also calls hint() once with each possible value. Hints adjust how often pgcm polls the cluster manager.
  */
 export async function firstAttempts(
   manager: Pick<ClusterManager, 'follow' | 'hint'>,

@@ -5,15 +5,15 @@ import type { Site } from './site.js';
 
 /** The name of a table that no client changes. `Writers` creates the table before the clients start. */
 export const oldRows = 'old_rows';
-/** Creates a table that is larger than the buffers of PostgreSQL. The content of this table is not in the WAL. */
+/** Creates a table that is larger than shared_buffers. The table is unlogged, so its rows cause no WAL. */
 const fillBuffers = `
   CREATE UNLOGGED TABLE IF NOT EXISTS filler (id int PRIMARY KEY, content text);
   ALTER TABLE filler ALTER content SET STORAGE PLAIN;
   INSERT INTO filler SELECT i, repeat('x', 7000) FROM generate_series(1, 10000) i ON CONFLICT DO NOTHING;
   CHECKPOINT`;
 /**
- * Changes the old rows. Then reads the large table several times, until its pages fill the buffers of PostgreSQL. So
- * PostgreSQL has to write the changed pages to disk, without a checkpoint.
+ * Updates old_rows. Then reads the large table several times, to evict the changed pages from shared_buffers. So
+ * PostgreSQL writes these pages to disk without a checkpoint.
  */
 const changeOldRows = `
   SET synchronous_commit = local; SET enable_seqscan = off; SET enable_bitmapscan = off;
@@ -23,7 +23,7 @@ const changeOldRows = `
 /**
  * Cuts the primary off from all other nodes. Then changes old rows on this primary, and makes PostgreSQL write the
  * changed pages to disk. The new primary never gets these changes, and its WAL does not overwrite these pages. So the
- * old primary needs pg_rewind or a new copy.
+ * old primary needs pg_rewind or a new base backup.
  */
 export async function changedPages(site: Site): Promise<ActiveFault | undefined> {
   const primary = await site.primary();

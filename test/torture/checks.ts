@@ -11,8 +11,8 @@ const maxExamples = 5;
 
 /**
  * Checks that no row is lost, that two primaries never acknowledged writes at the same time, and that the standbys have
- * not diverged. With pgcm's own agent, this function also checks the record in etcd of who may be promoted. All this
- * must be right whenever the cluster is healthy. @returns one sentence for each violation
+ * not diverged. If pgcm decides who may be promoted, this function also checks the list of these members in etcd. All
+ * this must be right whenever the cluster is healthy. @returns one sentence for each violation
  */
 export async function violations(site: Site, agent: AgentName): Promise<readonly string[]> {
   const primary = await site.primary();

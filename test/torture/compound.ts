@@ -27,12 +27,12 @@ const lastWalMs = 500;
 const entitledAgainMs = 8_000;
 const psql = ['timeout', '2', 'runuser', '-u', 'postgres', '--', 'psql', '-XAtqc'] as const;
 const claimMs = 8_000;
-/** How long clients write to the new primary. The new primary must not acknowledge these writes yet. */
+/** How long clients write to the new primary while etcd is frozen. These writes must not be acknowledged. */
 const unconfirmedMs = 1_000;
 
 /**
- * Kills PostgreSQL on the entitled standby: the standby that may be promoted according to the record in etcd. Waits up
- * to 4 s for this record to change. Then the primary loses its power.
+ * Kills PostgreSQL on the entitled standby, which is the synchronous standby that etcd lists as promotable. Waits up to
+ * 4 s for pgcm to update this list. Then cuts the power of the primary.
  */
 export async function powerAtChange(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -61,7 +61,7 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
   const entitled = await entitledStandby(site, primary, fault.draws[0] ?? 0);
   const other = (await site.nodes()).find((name) => name !== primary && name !== entitled);
   if (primary === undefined || entitled === undefined || other === undefined) return undefined;
-  // The standby is cut off until the primary loses its power.
+  // This network fault needs no clean-up, because it ends when the primary loses its power.
   await misroute(site, primary, other, 'one way');
   await site.wait(behindMs);
   const change = recordChange(site, 1_500 + 1_500 * (fault.draws[6] ?? 0));
@@ -90,12 +90,12 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
   // The diverged standby connects to the new primary only if the timelines fork in the standby's last WAL file. So
   // begin a new WAL file before the fork.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
-  // The new primary will send this WAL to the diverged standby again. During the transfer, it shows this standby as
-  // streaming. The test limits the bandwidth of the new primary, so that this state lasts longer.
+  // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer, it
+  // appears as `streaming`. To prolong this misleading state, write some WAL now, and throttle the future primary.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);
-  // The entitled standby is cut off until the primary loses its power.
+  // Cut off the synchronous standby. This network fault ends when the primary loses its power.
   await misroute(site, primary, entitled, 'one way');
   await site.attempt(primary, ...psql, lastWal);
   await site.wait(lastWalMs);
@@ -115,9 +115,9 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
 }
 
 /**
- * The primary loses its power. A standby claims the role of the primary: it writes to etcd that it will be promoted.
- * Then etcd is frozen, so the promotion is not confirmed. The standby accepts writes, but does not acknowledge them.
- * Then this standby loses its power, too. If another node becomes the primary, these writes must be gone on all nodes.
+ * The primary loses its power. A standby announces in etcd that it will be promoted. Then the test freezes etcd, so the
+ * new primary cannot record that its promotion is complete. It accepts writes, but must not acknowledge them. Then it
+ * loses its power, too. If another node becomes the primary, these writes must be gone on all nodes.
  */
 export async function lostClaim(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const claim = recordThat(site, (record) => !record.includes('"claimant":""'), claimMs);

@@ -9,7 +9,7 @@ import { cutPower, type ActiveFault } from './power.js';
 import { pick } from './random.js';
 import type { Site } from './site.js';
 
-/** Starts a fault. @returns undefined if there is no suitable victim */
+/** Injects a fault. Returns undefined if the target does not exist at the moment, for example a primary. */
 export async function startFault(
   site: Site,
   fault: PlannedFault,

@@ -1,4 +1,4 @@
-/** All kinds of faults. The affected host is chosen when the fault starts, according to the roles at that time. */
+/** The processes that the torture test can kill or freeze. */
 
 const processes = ['postgres', 'checkpointer', 'pacemakerd', 'corosync', 'etcd', 'supervise'] as const;
 export type ProcessName = (typeof processes)[number];
@@ -57,7 +57,7 @@ export function spanOf(kind: FaultKind): readonly [least: number, most: number] 
   if (/^power|successor|claim|diverged/.test(kind)) return [500, 12_000];
   if (/^(cut|changed)/.test(kind)) return [300, 12_000];
   if (kind.startsWith('stop')) return [300, 12_000];
-  // After 10 s, the watchdog of the host restarts frozen services. The watchdog itself is never frozen.
+  // Stay below 10 s. After that time, the host's watchdog, which keeps running, would restart the frozen services.
   if (kind === 'freeze host') return [300, 8_000];
   if (kind === 'full disk') return [2_000, 8_000];
   if (kind === 'cold start') return [500, 5_000];

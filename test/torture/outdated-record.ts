@@ -12,11 +12,10 @@ const behindMs = 2_000;
 const nobodyMs = 5_000;
 
 /**
- * Checks that an outdated record in etcd does not lead to a promotion. The test restores etcd from a backup. According
- * to the record in this backup, one standby may be promoted, although this standby now lacks commits. Then the primary
- * loses its power. No member may be promoted until `pgcm adopt` runs on the other standby, which has every commit. The
- * cluster must be healthy when the test begins.
- * @returns what went wrong, or undefined if the test passed
+ * Checks that a restore of etcd does not lead to a wrong promotion. etcd holds a record of the members that may be
+ * promoted. The test restores a backup whose record lists a standby that has since missed commits. Then the primary
+ * loses its power. pgcm must promote nobody until the test runs `pgcm adopt` on the other standby, which has every
+ * commit. The cluster must be healthy when the test begins. Returns what went wrong, or undefined if the test passed.
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -71,7 +70,7 @@ async function restoreOldRecord(site: Site, { primary, removed, successor }: Mem
 }
 
 async function promotedOf(site: Site, names: readonly string[]): Promise<string | undefined> {
-  // A promoted member may have acknowledged commits and then stopped. So look at the acknowledgements first.
+  // A wrongly promoted member may have stopped again. So first check which server has acknowledged the clients' writes.
   const acknowledged = await site.primary();
   if (acknowledged !== undefined) return acknowledged;
   for (const name of names) if ((await isInRecovery(site, name)) === 'f') return name;
@@ -79,9 +78,9 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 }
 
 /**
- * Repeats `pgcm adopt` until it succeeds. The command refuses during the first seconds, because etcd still contains the
- * last report of the old primary. This command must not be killed: it could already have written the record, and the
- * next attempt would be refused.
+ * Repeats `pgcm adopt` until it succeeds. The command refuses during the first seconds, because etcd still shows the
+ * old primary as running. Each attempt gets a long timeout: a killed attempt might already have written the record, and
+ * all later attempts would then be refused.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

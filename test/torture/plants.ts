@@ -18,7 +18,7 @@ export interface Plant {
   readonly name: string;
   /** Describes the bug. */
   readonly says: string;
-  /** The cluster managers that this bug affects. */
+  /** The kinds of cluster in which this bug has an effect: with Pacemaker, or `native` (pgcm runs PostgreSQL). */
   readonly clusters: readonly TortureCluster[];
   readonly edits: readonly Edit[];
 }
@@ -43,9 +43,7 @@ async function trimWal(options, from, signal) {
 }
 `;
 
-/**
- * Mistakes that the promotion protocol must prevent (docs/model.md). Each mistake needs only a few changes in the code.
- */
+/** Deliberate bugs. Each one breaks a safety rule for promotions (docs/model.md) with a few edits to the code. */
 export const plants: readonly Plant[] = [
   {
     name: 'entitled-before-proof',

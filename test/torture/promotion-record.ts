@@ -45,8 +45,7 @@ export async function recordChange(site: Site, withinMs: number): Promise<boolea
 }
 
 /**
- * Waits until a process writes a record with the wanted content, and returns this record. Returns undefined if no
- * process does this in time.
+ * Watches the record until a new value satisfies `fits`, and returns this value. Returns undefined after `withinMs`.
  */
 export async function recordThat(
   site: Site,

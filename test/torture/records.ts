@@ -1,4 +1,4 @@
-/** What the writers on the client host report, as one JSON object per line. Times are those of machineClock(). */
+/** The results that the clients of the torture test print, one JSON object per line. Times come from machineClock(). */
 
 /** An insert that was answered without a warning. After this answer, the row must always exist. */
 export interface Acknowledged {

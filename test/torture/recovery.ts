@@ -13,8 +13,8 @@ const withoutOneMs = 30_000;
 /** Time limit for the recovery. It starts when the last host is on and the last network link works again. */
 const recoveryMs = 60_000;
 /**
- * The time limit for the recovery with the stock agent. This agent needs more time: on an old primary, it leaves a lock
- * file, and does not start PostgreSQL until the test has deleted this file.
+ * The time limit for the recovery with Pacemaker's stock `pgsql` agent. It is longer, because this agent leaves a lock
+ * file on an old primary, and does not start PostgreSQL there until the test has deleted the file.
  */
 const stockRecoveryMs = 180_000;
 
@@ -24,7 +24,7 @@ export interface Recovery {
    * testWithoutOneNode(): the time from the loss of the node until the clients of the other nodes got answers.
    */
   readonly ms: number;
-  /** What was still missing, if the cluster did not recover in time. */
+  /** If the cluster did not recover in time, this text says what the test was still waiting for. */
   readonly violation?: string;
 }
 

@@ -18,10 +18,7 @@ import { Timeline } from './timeline.js';
 import { Writers } from './writers.js';
 
 const minuteMs = 60_000;
-/**
- * Even if the test was killed, its clients end by themselves after a time limit. The limit is the duration of the
- * longest planned run, plus this number of seconds.
- */
+/** The clients exit by themselves this many seconds after the longest possible run, in case the test was killed. */
 const spareSeconds = 1_200;
 const followMs = 250;
 const quickSwitchOnMs = 1_000;
@@ -120,7 +117,7 @@ class TortureRun {
   /** A run with too few faults proves nothing, so it counts as failed. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
-    // Count only the requested minutes. How long the last recovery takes depends on the machine.
+    // The minimum depends on the requested duration. The real duration is longer on a slow machine.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
     const missing =
@@ -157,7 +154,7 @@ class TortureRun {
   }
 
   async #removeOneNode(draw: number): Promise<readonly string[]> {
-    // With the stock agent, the cluster may need an administrator to recover from the loss of a node.
+    // Skip this test with Pacemaker's stock `pgsql` agent, which may need an administrator after the loss of a node.
     if (this.options.agent === 'stock') return [];
     const { ms, violation } = await testWithoutOneNode(this.site, draw, this.say);
     this.#absences.push(ms);

@@ -7,7 +7,7 @@ export interface PlannedFault {
   readonly kind: FaultKind;
   /** How long the fault lasts, in milliseconds. */
   readonly lasts: number;
-  /** Random numbers from 0 to below 1. They select the affected hosts when the fault starts and the roles are known. */
+  /** Random numbers in [0, 1). They select the hosts only when the fault starts, because roles change in a storm. */
   readonly draws: readonly number[];
 }
 
@@ -27,9 +27,9 @@ const [fewest, most] = [11, 13];
 const openingMs = 6_000;
 
 /**
- * Plans the faults. With the same arguments, the plan is the same, as long as each fault finds a suitable host or
- * process. Each storm starts with an opener, a fault that needs a healthy cluster. The other kinds are drawn from a
- * shuffled deck, so that each kind comes once before any kind is repeated.
+ * Plans the faults. The same arguments give the same plan, unless again() adds skipped faults. Each storm starts with
+ * an opener, a fault that needs a healthy cluster. The other kinds come in random order, and each kind comes once
+ * before any kind is repeated.
  */
 export class FaultSchedule {
   readonly #random: Random;

@@ -11,7 +11,7 @@ const quickMs = 8_000;
 
 /** The cluster under test. Its primary is the node that acknowledged the last write, whatever Pacemaker reports. */
 export class Site {
-  /** Hosts that a fault keeps switched off. Only this fault may switch them on again. */
+  /** Hosts that an active fault has switched off. Only that fault may switch them on again. */
   readonly held = new Set<string>();
 
   /** Commands that run in the background and end by themselves. */
@@ -39,7 +39,7 @@ export class Site {
     return hosts.filter(({ power }) => power === 'on').map(({ name }) => name);
   }
 
-  /** The node that sent the last acknowledgement, if it is switched on. */
+  /** The node that acknowledged the latest write, if it is switched on. */
   async primary(): Promise<string | undefined> {
     const address = this.writers.lastServer();
     const hosts = await this.hosts();
@@ -71,8 +71,8 @@ export class Site {
   }
 
   /**
-   * @returns what the cluster lacks, as the end of a sentence that begins with "waiting for", or undefined if the
-   *   cluster is healthy
+   * Returns undefined if the cluster is healthy. Otherwise returns what to wait for, such as "pg02 to be on and
+   * connected".
    */
   async missing(): Promise<string | undefined> {
     const hosts = await this.hosts();

@@ -80,7 +80,10 @@ export async function switchOn(
   }
 }
 
-/** Ends faults that could not end in time because their host was off. */
+/**
+ * Reconnects all hosts, frees full disks, and resumes frozen processes. Such faults remain if their host was switched
+ * off when they were due to end.
+ */
 export async function endLeftoverFaults(site: Site): Promise<void> {
   for (const { name, cable } of await site.hosts()) {
     if (cable === 'cut') await site.cluster.playground.heal(name);

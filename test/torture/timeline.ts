@@ -25,7 +25,7 @@ export class Timeline {
   }
 
   /**
-   * Reads the latest results of the clients. Logs long pauses, and the first write that each new primary acknowledges.
+   * Reads the latest results of the clients. Logs long gaps between writes, and the first write on each new primary.
    */
   follow(records: readonly WriterRecord[]): void {
     const seen = this.#seen;
@@ -54,7 +54,7 @@ export class Timeline {
     }
   }
 
-  /** Reports each new primary. If two primaries alternate, this method reports the problem only once. */
+  /** Logs each new primary. If an earlier primary acknowledges writes again (split brain), logs that only once. */
   #newPrimary(at: number, primary: string): void {
     if (!this.#primaries.has(primary)) this.#write(at, primary);
     else if (!this.#isDouble) {

@@ -10,8 +10,8 @@ const rate = 6;
 const startMs = 20_000;
 const stopMs = 15_000;
 /**
- * A client of a PgBouncer gives up after this time, and connects again. PgBouncer may let its clients wait for longer.
- * But the test must soon notice when clients can write again.
+ * A client of a PgBouncer gives up after this time, and connects again. Otherwise it could wait in PgBouncer for much
+ * longer, and the test would notice too late that the cluster has recovered.
  */
 const throughBouncersMs = 12_000;
 const directlyMs = 5_000;
@@ -76,12 +76,12 @@ export class Writers {
     return this.program.records.findLast((record) => record.kind === 'acknowledged')?.server;
   }
 
-  /** The group name of each client that got no acknowledgement within the last `withinMs` milliseconds. */
+  /** Finds the clients with no acknowledged write in the last `withinMs`. Returns what each of them connects to. */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** The group name of each client that got no acknowledgement for any write sent after `moment`. */
+  /** Like silent(), but counts only the writes that were sent after `moment`. */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

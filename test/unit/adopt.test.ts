@@ -53,7 +53,7 @@ describe('pgcm adopt', () => {
       (error) => hasCode(error, 'refused') && why.test(error.message),
     );
 
-  it('writes a record that allows only this node to be promoted; its counter and highest timeline are higher than before', async () => {
+  it('allows only this node to be promoted, and raises the version counter and highest timeline', async () => {
     await adopt(options, never);
     const { counter, highest, ...rest } = store.record;
     assert.deepEqual(rest, {

@@ -9,7 +9,7 @@ import { complaintsIn } from '../../bench/proxies.js';
 import type { Ack } from '../../bench/records.js';
 import type { SwitchResult } from '../../bench/switch.js';
 
-/** `date` (wall clock) and `zero` (machineClock) are the same moment. All times below are relative to this moment. */
+/** The same moment on the wall clock (`date`) and on the monotonic clock (`zero`). All times below count from it. */
 const date = Date.now();
 const zero = onMachineClock(date);
 

@@ -45,7 +45,7 @@ function loss(changes: Partial<LossResult> = {}): LossResult {
 }
 
 describe('the figures for the loss of a primary', () => {
-  it('divide the time without writes into two parts: the time that the cluster manager needs, and the overhead', () => {
+  it('split the time without writes into the time until the promotion (manager) and the rest (overhead)', () => {
     const { stall, manager, overhead, maxWait } = lossFigures(loss());
     assert.deepEqual(
       { stall, manager, overhead, maxWait },

@@ -34,7 +34,7 @@ test('the stall can also be the time before the first write or after the last wr
   assert.deepEqual(longestGap([], { from: 0, to: 500 }), { from: 0, to: 500 });
 });
 
-test('acknowledgements after the end of the window do not change the last gap', () => {
+test('acknowledgements after the measured period do not extend the stall', () => {
   assert.deepEqual(longestGap([ack(10), ack(900)], { from: 0, to: 500 }), { from: 10, to: 500 });
 });
 
@@ -66,7 +66,7 @@ test('the histogram ignores times outside of its window', () => {
   assert.deepEqual(histogram([-1, 0, 99, 100, 250, 300], { from: 0, to: 300 }, 100), [2, 1, 1]);
 });
 
-test('the overhead is calculated for each run, and not from the medians. Errors and missing writes are added up', () => {
+test('the summary calculates the overhead per run, and adds up the errors and lost writes', () => {
   const run = (stall: number, manager: number): RunFigures => ({
     stall,
     manager,

@@ -32,7 +32,7 @@ const observation: Observation = {
   present: new Set([1, 2, 5, 7]),
 };
 
-describe('the figures of a cluster manager', () => {
+describe('the benchmark results for one failover tool', () => {
   it('contain the number of errors of all clients together, and of the client with the most errors', () => {
     assert.deepEqual(peerRun(observation), {
       ...{ stall: 2_010, maxWait: 100, errors: 3, errorsPerClient: 2 },
@@ -54,7 +54,7 @@ describe('the figures of a cluster manager', () => {
   });
 });
 
-describe('the table of the cluster managers', () => {
+describe('the table that compares the failover tools', () => {
   it('has medians, and a range if the runs differ', () => {
     const run = peerRun(observation);
     const figures = summarisePeer([run, { ...run, stall: 330, errors: 0 }]);
@@ -65,7 +65,7 @@ describe('the table of the cluster managers', () => {
     ]);
   });
 
-  it('has a row for each way in which clients connect, and each row has its own key', () => {
+  it('has a unique key for each combination of tool and connection method', () => {
     const keys = contenders.flatMap(({ methods }) => methods.map(({ key }) => key));
     assert.equal(new Set(keys).size, keys.length);
   });

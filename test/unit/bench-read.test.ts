@@ -91,7 +91,7 @@ test('/proc/PID/stat is read correctly, whatever the name of the command is', ()
   assert.equal(own.parent, process.ppid);
 });
 
-test('the resource usage of a daemon includes its running and ended children, but no program that outlives it', () => {
+test('the resource usage of a daemon includes its running and ended children, but not PostgreSQL', () => {
   const stat = (pid: number, parent: number, own: number, reaped = 0, session = 10): ProcessStat => ({
     pid,
     parent,

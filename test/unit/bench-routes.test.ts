@@ -22,10 +22,10 @@ function figures(puts: readonly Put[], applied: readonly Sighting[], acked = app
 }
 
 /** A route is a published address of the primary. Each published route has a higher revision than the route before. */
-describe('the figures of many proxies', () => {
+describe('the results of the benchmark with many proxies', () => {
   const puts = [put(5, 100), put(7, 2_000)];
 
-  it('contain the time from the publishing of a route until a proxy uses it (applied), and until the proxy confirms it (acked)', () => {
+  it('show how long a proxy needs to use a new route (applied), and to confirm it (acked)', () => {
     const applied = [saw('a', 5, 110), saw('b', 5, 140), saw('a', 7, 2_020), saw('b', 7, 2_030)];
     const acked = applied.map((one) => ({ ...one, at: one.at + 100 }));
     assert.deepEqual(figures(puts, applied, acked), {
@@ -51,7 +51,7 @@ describe('the figures of many proxies', () => {
     const applied = [saw('a', 6, 110), saw('b', 5, 105), saw('b', 6, 120)];
     const found = figures(burst, applied);
     assert.equal(found.missed, 0);
-    // The delays in a burst are not measured.
+    // Delays are not measured for a burst (routes in quick succession), because a proxy may skip some of them.
     assert.ok(Number.isNaN(found.applied_ms.max));
   });
 

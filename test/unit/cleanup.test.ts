@@ -39,7 +39,7 @@ let onUnmigrate: () => void | Promise<void>;
 beforeEach(() => {
   lock = new FakeLock();
   requests = new FakePauseRequests(lock);
-  // As in etcd, a pause request stays until the lease of its switchover ends, even if the lock key is gone.
+  // As in real etcd, the pause request outlives the failover lock: it stays until the switchover's lease expires.
   lock.onEnd = () => undefined;
   proxies = new FakeProxyRegistry();
   lines = [];
@@ -187,7 +187,7 @@ describe('pgcm cleanup', () => {
     assert.equal((await lock.owner())?.holder?.id, DEAD);
   });
 
-  it('refuses even if the running switchover has stored no name in its lock', async () => {
+  it('refuses even if the failover lock does not say who holds it', async () => {
     lock.take(undefined, true);
     await assert.rejects(clean(), /stored no name \(probably of pgsql-cluster-manager/);
   });

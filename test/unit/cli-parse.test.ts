@@ -166,7 +166,7 @@ describe('the command line', () => {
 });
 
 describe('the argument of a command', () => {
-  it('sets an option of this command, and a second argument is refused', () => {
+  it('is short for an option (adopt pg02 sets --node), and a second argument is refused', () => {
     const parsed = parseCommandLine(['adopt', 'pg02', '--dry-run']);
     assert.ok(parsed.kind === 'command');
     assert.deepEqual([parsed.topic, parsed.problems], ['adopt', []]);

@@ -10,7 +10,7 @@ import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
-describe('the list of clients for PgBouncer', () => {
+describe('the userlist.txt of PgBouncer', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-clients-'));
   after(() => rmSync(folder, { recursive: true }));
 

@@ -51,10 +51,11 @@ async function rendered(
   return stdout;
 }
 
+/** `pgcm cluster-config` prints the Pacemaker configuration for crm or pcs. "The agent" is pgcm's resource agent. */
 describe('cluster-config', () => {
   for (const tool of ['crm', 'pcs'] as const) {
     for (const fencing of ['playground', 'none'] as const) {
-      it(`${tool}: prints a configuration that has the same effect as the configuration of the playground (fencing: ${fencing})`, async () => {
+      it(`${tool}: prints the same settings that the playground uses (fencing: ${fencing})`, async () => {
         const switches = [...rebuilding, ...(fencing === 'none' ? ['--no-fencing'] : [])];
         const meaning = meaningOf(tool, await rendered(tool, playground, switches));
         const theirs = playgroundMeaning(members, fencing);

@@ -8,6 +8,7 @@ import { eventually } from '../support/eventually.js';
 
 const view = viewOf(healthyTopology());
 
+/** The poller asks Pacemaker or Patroni for the cluster state. A call of hint() makes it poll sooner or later. */
 describe('the code that polls the cluster manager', () => {
   it('waits after a poll for at least as long as the poll took, even if clients are waiting', async () => {
     const looks: { began: number; ended: number }[] = [];
@@ -24,8 +25,8 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during a poll, so the next poll follows immediately. After that, the interval is 30 ms. This
-    // interval is shorter than a poll.
+    // This hint arrives during a poll, so the next poll follows immediately. The hint also lowers the interval to 30
+    // ms, but the poller must still wait 60 ms, the duration of a poll.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));

@@ -163,7 +163,7 @@ describe('writing the config file', () => {
   });
 });
 
-describe('the config file from its template', () => {
+describe('the pgbouncer.ini that pgcm generates from a template', () => {
   const open = (): Promise<PgBouncerIni> =>
     PgBouncerIni.open({ configFile: file, templateFile: join(folder, 'template'), timeout: 10_000 }, never);
   const template = (text: string): void => writeFileSync(join(folder, 'template'), text);
@@ -230,7 +230,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(config.follows, ['app']);
   });
 
-  it('counts as current as long as another write would produce the same text', async () => {
+  it('is up to date (isCurrent) as long as the template would produce the same text', async () => {
     template(READ_ONLY);
     const config = await open();
     const topology = topologyOf('pg01');

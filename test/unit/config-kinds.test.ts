@@ -47,7 +47,7 @@ function refusesToml(kind: Kind<unknown>, toml: unknown, why: RegExp): void {
   assert.match(reading.why, why);
 }
 
-describe('kinds of values', () => {
+describe('the types of option values', () => {
   it('a duration is accepted if it has a unit and is between 1 ms and 24 days', () => {
     reads(duration(), '500ms', 500);
     reads(duration(), '1m0s', 60_000);

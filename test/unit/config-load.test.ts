@@ -153,7 +153,7 @@ describe('mistakes in the configuration', () => {
     assert.equal((await problemsOf({ env: { PGCM_ETCD_ENDPOINT: 'x' } })).length, 1);
   });
 
-  it('do not include options of other commands in a file or in the environment', async () => {
+  it('options of other commands are not a mistake in the file or in the environment', async () => {
     const given = {
       toml: 'bind-address = "127.0.0.1:1"\nlock-timeout = "1s"',
       env: { PGCM_PAUSE_TIMEOUT: '1s' },
@@ -309,7 +309,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('override a password from a source with lower priority, but not from a source with higher priority', async () => {
+  it('win against a password option only if set with higher priority (environment before TOML)', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',

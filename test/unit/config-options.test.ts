@@ -200,7 +200,7 @@ describe('the options', () => {
     assert.deepEqual(Object.fromEntries(chosen), inherited);
   });
 
-  it('have types that follow from their declaration', async () => {
+  it('get their TypeScript types from their declaration', async () => {
     const { config } = await load();
     const timeout: number = config['etcd-timeout'];
     const endpoints: readonly string[] = config['etcd-endpoints'];
@@ -240,14 +240,14 @@ describe('the options', () => {
     );
   });
 
-  it('describe their effect on clients if they are timeouts or intervals', () => {
+  it('have a help text that explains the effect on clients, if they are durations', () => {
     const silent = optionNames
       .filter((name) => declaration(name).kind.label === 'DURATION')
       .filter((name) => !/client|everybody/i.test(declaration(name).explain));
     assert.deepEqual(silent, []);
   });
 
-  it('are in docs/options.md as they are declared', () => {
+  it('are up to date in docs/options.md', () => {
     const document = readFileSync(packageFile('docs/options.md'), 'utf8');
     assert.ok(
       document === withOptionTables(document),
@@ -260,7 +260,7 @@ describe('the options', () => {
       );
   });
 
-  it('cannot be written into a document if the marks for their start and end are in the wrong order', () => {
+  it('are not written into a document in which options:end comes before options:start', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });

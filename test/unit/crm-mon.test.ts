@@ -63,6 +63,7 @@ describe('the parser for the output of crm_mon', () => {
     );
   });
 
+  // Pacemaker calls a node unclean if it has lost contact with the node, and has not fenced it yet.
   it('does not treat the promoted instance of an unclean node as the primary', () => {
     const unclean = healthy.replace(
       /(<node name="pg01" id="1" online="true"[^>]*)unclean="false"/,

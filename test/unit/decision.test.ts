@@ -16,7 +16,7 @@ function between(pg01: Parameters<typeof member>[1]): Topology {
   };
 }
 
-describe('the published address', () => {
+describe('the primary address that pgcm publishes in etcd', () => {
   it('is the address of the primary that the cluster manager shows', () => {
     const wanted = wantedPrimary(healthyTopology(), 'pg03', asBefore);
     assert.deepEqual(wanted, { kind: 'primary', name: 'pg01', early: false });

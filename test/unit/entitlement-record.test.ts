@@ -17,14 +17,17 @@ const record: Entitlement = {
   highest: 6,
 };
 
-/** The agent parses this line with sed. */
+/** The record as etcd stores it. */
 const line =
   '{"system":"7301234567890123456","counter":42,"primary":"pg01","timeline":5,"claimant":"","claimed":0,' +
   '"entitled":{"pg01":"0/3000000","pg02":"0/5000028"},"highest":6}';
 
-/** Before a promotion, a member reserves a new timeline number in the record. This is called a claim. */
+/**
+ * This record in etcd names the primary, and the members that have every acknowledged commit (`entitled`). Before a
+ * promotion, a member reserves a new timeline number in the record. This is called a claim.
+ */
 describe('the record of who may be promoted', () => {
-  it('is one line without spaces, with the fields in the order that the agent expects', () => {
+  it('is one line without spaces, with the fields in a fixed order', () => {
     assert.equal(entitlement.serialise(record), line);
   });
 
@@ -59,7 +62,7 @@ describe('the record of who may be promoted', () => {
     }
   });
 
-  it('gets a higher counter and loses its claim when the primary writes it', () => {
+  it('gets a higher counter and loses its claim when the primary updates `entitled`', () => {
     const claimed = { ...record, claim: { member: 'pg02', timeline: 6 } };
     assert.deepEqual(entitling(claimed, new Map([['pg01', 1n]])), {
       ...record,

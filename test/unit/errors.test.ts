@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { describeError, hasCode, PgcmError } from '../../src/domain/errors.js';
 
 describe('errors', () => {
-  it('allow a retry if another program was unavailable or too slow, unless the error excludes a retry', () => {
+  it('are retryable by default only if their code is unavailable or timed-out', () => {
     assert.equal(new PgcmError('unavailable', 'x').retryable, true);
     assert.equal(new PgcmError('timed-out', 'x').retryable, true);
     assert.equal(new PgcmError('refused', 'x').retryable, false);

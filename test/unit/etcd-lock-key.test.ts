@@ -47,7 +47,7 @@ describe('the keys of the failover lock', () => {
     });
   }
 
-  it('show no control characters', () => {
+  it('are shown in messages without control characters', () => {
     const holder = { id: '\u001b[2J\n', host: 'x'.repeat(10_000), pid: 1, since: '' };
     const text = describeOwner(kv('/master/\u001b[0m', 9n, JSON.stringify(holder)));
     // oxlint-disable-next-line no-control-regex

@@ -11,7 +11,7 @@ type Over<T> = (elapsed: number) => T;
 /**
  * A fake etcd that contains the lock of one switchover.
  * @param remaining the remaining time of the lease, in ms. Undefined: the lease has ended
- * @param term the term of the leader of etcd
+ * @param term the Raft term of etcd. It rises when etcd elects a new leader
  */
 function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LeaseLookCalls {
   const begun = monotonic();

@@ -13,6 +13,7 @@ const kv = (modRevision: bigint): KeyValue => ({
 
 /** A process, such as a proxy, registers by writing its state to its own key in etcd. */
 describe('a registered key', () => {
+  // dueIn() returns the time until the next write in ms, or undefined if no write is needed.
   it('must be written once at the start, and again when its value changes', () => {
     const key = new RegisteredKey();
     assert.equal(key.dueIn('a', 0), 0);

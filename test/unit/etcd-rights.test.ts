@@ -7,7 +7,7 @@ import { etcdRights } from '../../src/etcd/rights.js';
 import { packageFile } from '../../src/util/package-root.js';
 
 describe('the roles in etcd', () => {
-  it('are in docs/manual.md as they are declared', () => {
+  it('are up to date in docs/manual.md', () => {
     const document = readFileSync(packageFile('docs/manual.md'), 'utf8');
     assert.ok(
       document === withRoleCommands(document),

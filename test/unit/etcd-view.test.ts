@@ -95,7 +95,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(backAgain, [kv('a', 900n)], 1_010n), 'restored');
   });
 
-  it('notices a restore that undid a write which no watch has reported', () => {
+  it('notices a restore if etcd answers with a lower revision than an earlier write returned', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.equal(view.replace([kv('a', 5n)], 8n, 7n, 8n), 'same');

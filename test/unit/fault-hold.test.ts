@@ -13,8 +13,9 @@ after(() => rmSync(folder, { recursive: true }));
 const file = join(folder, 'hold');
 
 /**
- * `npm run test:faults` makes a step of a switchover wait until the test has killed or frozen a process. The step waits
- * as long as a certain file exists. test/faults/hold.ts explains the moments `begin`, `answer` and `end`.
+ * `npm run test:faults` blocks a step of a switchover until the test has killed or frozen a process. The step waits as
+ * long as the file `hold` exists. It can wait before it starts (`begin`), before it gets the answer of a node
+ * (`answer`), or after its work (`end`).
  */
 describe('a switchover step that is blocked by a test', () => {
   let done: string[] = [];

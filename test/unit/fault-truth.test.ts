@@ -14,8 +14,8 @@ function report(status: number, failed: readonly string[] = []): SwitchoverRepor
   return { id: 'i', status, steps, ...told, ...rest };
 }
 
-describe('what a switchover reports about itself', () => {
-  it('is true if exit status, log and report agree', () => {
+describe('the result of a switchover (exit status, log, and report in etcd)', () => {
+  it('is consistent if exit status, log and report agree', () => {
     assert.deepEqual(contradictions(0, 0, report(0), true), []);
     assert.deepEqual(contradictions(4, 4, report(4, ['pause']), true), []);
     assert.deepEqual(contradictions(3, 3, undefined, true), []);
@@ -47,7 +47,7 @@ describe('what a switchover reports about itself', () => {
     ],
   ];
   for (const [what, found, expected] of wrong) {
-    it(`is wrong: ${what}`, () => assert.match(found.join('; '), expected));
+    it(`is inconsistent: ${what}`, () => assert.match(found.join('; '), expected));
   }
 
   it('may lack the report if the command could not write one', () => {

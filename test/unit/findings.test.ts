@@ -15,7 +15,7 @@ interface Case {
   readonly what: string;
   readonly change?: (facts: Facts) => Facts;
   readonly options?: Partial<SwitchoverOptions>;
-  /** The expected finding: its weight, kind and subject, and a pattern for its text. */
+  /** The expected finding: its severity (weight), its kind, the affected node or proxy, and a pattern for its text. */
   readonly finds: readonly [Finding['weight'], string, string, RegExp];
 }
 
@@ -174,12 +174,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'unreachable', 'pg03', /connection refused/],
     },
     {
-      what: 'supervise cannot make a checkpoint before the pause, because it cannot query PostgreSQL; at most 1 GB must be written',
+      what: 'supervise cannot log in to run a checkpoint, and the primary recently wrote at most 1 GB of WAL',
       change: withoutRole(1_024 ** 3),
       finds: ['notice', 'no-role', 'pg01', /\(no password\).*up to 1GB/],
     },
     {
-      what: 'supervise cannot make a checkpoint before the pause, because it cannot query PostgreSQL; more than 1 GB must be written',
+      what: 'supervise cannot log in to run a checkpoint, and the primary recently wrote more than 1 GB of WAL',
       change: withoutRole(1_024 ** 3 + 1),
       finds: ['overridable', 'no-role', 'pg01', /\(no password\).*up to 1025MB/],
     },
@@ -379,7 +379,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
     },
     {
-      what: 'the only proxy of a PostgreSQL node is gone: the clients of this node would wait, and nothing would send them to the new primary',
+      what: 'the only proxy of a PostgreSQL node is gone, so its clients would never reach the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
       finds: [
         'overridable',
@@ -447,7 +447,7 @@ for (const [family, cases] of Object.entries(families)) {
 }
 
 describe('findings', () => {
-  it('no finding refuses a switchover of a healthy cluster', async () => {
+  it('nothing prevents a switchover of a healthy cluster', async () => {
     const { facts, options } = await healthyFacts();
     assert.deepEqual(refusing(switchoverFindings(facts, options, 'test'), { force: false }), []);
   });
@@ -491,7 +491,7 @@ describe('findings', () => {
     assert.doesNotMatch(missing, /PGSQL\.lock/);
   });
 
-  it('if the failover API of a node does not answer, its endpoint is not reported as missing', async () => {
+  it('a node that does not answer is not reported as missing from failover-api-endpoints', async () => {
     const { facts, options } = await healthyFacts();
     const why = { kind: 'failure', error: 'connection refused', why: 'other' } as const;
     for (const name of ['pg01', 'pg02']) {
@@ -525,7 +525,7 @@ describe('findings', () => {
     assert.deepEqual(refusing(switchoverFindings(busy, options, 'test'), { force: false }), []);
   });
 
-  it('an SQL statement cannot look like another line of the report', async () => {
+  it('line breaks in a quoted SQL statement cannot fake another finding in the output', async () => {
     const { facts, options } = await healthyFacts();
     const query = 'SELECT 1;\r\nforbids: pg03: the disk is full\u2028 -- ';
     const [blocker] = switchoverFindings(transaction({ age: 61_000, query })(facts), options, 'test');

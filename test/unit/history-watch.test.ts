@@ -10,7 +10,7 @@ import { reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 
-/** A fake history. Each new report increases the revision by 1. */
+/** A fake of the switchover history in etcd. Each new report increases the etcd revision by 1. */
 class FakeFeed implements HistoryFeed {
   reports: SwitchoverReport[] = [];
   failure: Error | undefined;
@@ -72,7 +72,7 @@ describe('the metric that counts switchovers', () => {
     await eventually(() => reads === (reads = feed.reads), { every: 100 });
   });
 
-  it('counts only switchovers that end after the first read, but shows the newest switchover in any case', async () => {
+  it('does not count switchovers from before the first scrape, but shows the latest of them', async () => {
     feed.add('done');
     feed.add('rolled-back');
     start();

@@ -78,7 +78,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     lost = false;
     start(60_000);
     routed(old, 1n);
-    // Wait for one successful probe. Before that, a failed probe does not start a hold.
+    // Wait for one successful probe. Until then, a failed probe starts no hold: its settings could just be wrong.
     await eventually(() => asked.length > 0);
   });
   afterEach(async () => {
@@ -152,7 +152,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
     await eventually(() => !isHeld());
-    // The answer has reset the count. So this is again the first probe without an answer, and not the second.
+    // The successful probe has reset the count of unanswered probes. Connections are closed only after two in a row.
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
@@ -365,14 +365,14 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(isHeld);
   });
 
-  it('if the primary closes the connection of the probe, holds the clients first, and then probes the primary', async () => {
+  it('holds clients at once, before the next probe, if the primary closes the probe connection', async () => {
     await restart(60_000, 3_600_000);
     findings.set(old, 'hangs');
     watch.onHangUp();
     await eventually(isHeld);
   });
 
-  it('if the primary has closed only the connection of the probe, ends the hold after one probe', async () => {
+  it('ends the hold after one probe if the probe connection was closed but the primary works', async () => {
     await restart(60_000, 3_600_000);
     watch.onHangUp();
     await eventually(() => pauses.orders.length === 1 && !isHeld());

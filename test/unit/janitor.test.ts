@@ -15,8 +15,9 @@ const held = (id: string | undefined): FoundLock => ({
 });
 
 /**
- * A switchover requests that the cluster manager moves the primary. If the switchover dies, its request must be
- * withdrawn. The older tool pgsql-cluster-manager puts no name in its lock and its requests, so they are "unnamed".
+ * A switchover asks the cluster manager (such as Pacemaker) to move the primary. If the switchover dies, the janitor
+ * withdraws this request. pgcm's predecessor, pgsql-cluster-manager, stores no switchover id in the failover lock or in
+ * its requests, so they are "unnamed".
  */
 describe('the service that withdraws the requests of dead switchovers', () => {
   let manager: FakeManager;

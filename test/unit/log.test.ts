@@ -61,7 +61,7 @@ describe('the log', () => {
     );
   });
 
-  it('never rounds a revision', () => {
+  it('never rounds a 64-bit number, such as an etcd revision', () => {
     const { lines, log } = capture('json');
     log.info(events.etcdUpdate, { small: 7n, large: 2n ** 63n - 1n });
     const { small, large } = JSON.parse(lines[0] ?? '') as Record<string, unknown>;

@@ -98,8 +98,8 @@ describe('the loop that runs PostgreSQL', () => {
   });
 
   /**
-   * A method fails if `failures` contains an error for this method. After a successful call, the member is a healthy
-   * standby again. But after a fast stop, the loop still has to rewind the data.
+   * A fake PostgreSQL. A call fails if `failures` contains an error for it. Each successful call makes the member a
+   * healthy standby again, except for a fast stop, which only prepares pg_rewind.
    */
   function fakeServer(): Server {
     const does = (name: string): Promise<void> => {
@@ -167,7 +167,7 @@ describe('the loop that runs PostgreSQL', () => {
     await eventually(() => view === standby);
   });
 
-  it('the loop carries out each decision', async () => {
+  it('the loop starts, reconnects, stops or promotes PostgreSQL, as the situation requires', async () => {
     await becomes({ local: 'stopped' });
     await becomes({ stream: 'elsewhere' });
     await becomes({ local: 'remains' });
@@ -176,7 +176,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('promote 4'));
   });
 
-  it('during a switchover to another member, this member postpones its own work for a limited time', async () => {
+  it('a standby postpones its repairs for a limited time during a switchover to another member', async () => {
     const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
     requests(move);
     view = { ...standby, stream: 'differs' };

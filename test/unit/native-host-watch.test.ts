@@ -32,7 +32,7 @@ describe('watching the host of the primary', () => {
     await eventually(() => watch.state === 'answers');
     await new Promise((resolve) => server.close(resolve));
     await eventually(() => watch.state === 'refuses');
-    // The local kernel refuses to connect to this address. Such an error is no answer from another host.
+    // Simulates a host that is down: the local kernel rejects this broadcast address, so no host answers.
     watch.watch({ host: '255.255.255.255', port });
     assert.equal(watch.state, 'unknown');
     await eventually(() => watch.isQuiet);

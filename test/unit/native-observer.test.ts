@@ -139,9 +139,10 @@ const listed = (name: string, port: number): ListedMember => ({
 
 /**
  * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
- * member reserves a new timeline number in the record. This is called a claim.
+ * member reserves a new timeline number in the record. This is called a claim. Each member also writes a status report
+ * to etcd.
  */
-describe('what a member finds out before it decides', () => {
+describe('how a member judges the cluster state and chooses its next action', () => {
   describe('on the primary', () => {
     let host: Host;
     beforeEach(async () => {
@@ -164,7 +165,7 @@ describe('what a member finds out before it decides', () => {
       assert.equal((await host.look()).isKnown, true);
     });
 
-    it('a PostgreSQL that is starting does not count as silent, however long it replays WAL', async () => {
+    it('a starting PostgreSQL does not count as unresponsive, however long it replays WAL', async () => {
       host.role = silent;
       await host.look();
       assert.notEqual(host.observer.unansweredSince, undefined);
@@ -172,7 +173,7 @@ describe('what a member finds out before it decides', () => {
       assert.deepEqual([(await host.look()).state, host.observer.unansweredSince], ['starting', undefined]);
     });
 
-    it('after a restart, or on another timeline, PostgreSQL does not count as the confirmed primary', async () => {
+    it('PostgreSQL counts as primary only while it runs on the timeline that the record names', async () => {
       assert.equal(await host.decides(), 'primary');
       host.role = { kind: 'starting' };
       assert.equal(await host.decides(), 'starting');
@@ -220,14 +221,14 @@ describe('what a member finds out before it decides', () => {
       assert.equal(await host.decides(), 'lost');
     });
 
-    it('the new primary does not count as lost if its report is older than the promotion, or shows the state unknown', async () => {
+    it('an outdated report, or one with the state unknown, does not make the primary count as lost', async () => {
       host.reports({ primaryOf: 0, record: 2 });
       assert.equal(await host.decides(), 'standby');
       host.reports({ primaryOf: 0, state: 'unknown' });
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('without pgcm on its host, the primary counts as lost only if PostgreSQL is down or frozen', async () => {
+    it('if pgcm is down on the primary, that primary is lost only if PostgreSQL is down or frozen', async () => {
       host.tells({ reports: [] });
       assert.equal(await host.decides(), 'standby');
       host.role = { ...standby, receives: false };
@@ -312,7 +313,8 @@ describe('what a member finds out before it decides', () => {
       host = await new Host('pg02').begin();
     });
 
-    it('an empty data directory is filled only if this member never had data of this cluster', async () => {
+    // If the member had data before, its disk may just not be mounted.
+    it('an empty data directory gets a copy only if this member never had data of this cluster', async () => {
       host.reports({});
       const lost = { systemIdentifier: '7', advice: 'mount it' };
       host.state = { kind: 'empty', lost };

@@ -8,7 +8,10 @@ import { sleep } from '../../src/util/deadline.js';
 
 const never = new AbortController().signal;
 
-/** "The record" is the key in etcd that names the primary and the members that may be promoted. */
+/**
+ * "The record" is the key in etcd that names the primary and the members that may be promoted. Each member remembers
+ * the newest version that it has seen. This reveals an outdated record, for example after a restore of etcd.
+ */
 describe('asking the other members for the newest record', () => {
   const address = parseAddress('10.0.0.1');
   const members = ['pg01', 'pg02'].map((name) => ({ name, host: name, address, port: 5432, api: '' }));
@@ -39,8 +42,8 @@ describe('asking the other members for the newest record', () => {
   });
 });
 
-describe('asking the primary through etcd, because its host does not answer', () => {
-  it('the primary answers each new question; its answer counts only while its status report is in etcd', () => {
+describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {
+  it('the primary answers each new liveness check, and the answer expires with its status report', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

@@ -112,7 +112,7 @@ describe('removing a member from the record of who may be promoted', () => {
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('the record is written even if it does not name the member, because a delayed write could add the member', async () => {
+  it('the record is written even if the member is not in it, so that no delayed write can add it', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

@@ -4,7 +4,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { Comparison } from '../../src/domain/server.js';
 import { eventually, stays } from '../support/eventually.js';
 
-it('a repaired standby is not repaired again just because it needs some time until it streams', async () => {
+it('a repaired standby is not repaired again just because it is slow to start streaming', async () => {
   const upstream = { name: 'pg01', address: parseAddress('10.0.0.1'), port: 5432 };
   const record = {
     ...{ system: '1', timeline: 2, highest: 2, counter: 1, primary: 'pg01', claim: undefined },

@@ -75,7 +75,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().readOnly(MEGABYTE), /leads to 10\.77\.0\.12.*not a usable replica/);
   });
 
-  it('an old primary without etcd fails the primary check if the cluster manager shows another primary', () => {
+  it('an old primary cut off from etcd fails /primary if the cluster manager shows another primary', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     isNo(known.answers().primary(), /cluster manager's primary is pg02/);
     known.look = { ...healthyTopology(), primary: { kind: 'several', names: ['pg01', 'pg02'] } };
@@ -93,7 +93,7 @@ describe('the health checks for a load balancer', () => {
     isYes(known.answers().primary(), /primary at/);
   });
 
-  it('a primary confirmed in etcd passes the primary check even if the cluster manager still shows the old one', () => {
+  it('after etcd confirms a promotion, /primary succeeds even if the cluster manager lags behind', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     known.isConfirmed = true;
     isYes(known.answers().primary(), /primary at/);
@@ -128,7 +128,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().ready(), /etcd has not sent/);
   });
 
-  it('a standby is a replica while it receives WAL and its lag is not above the limit', () => {
+  it('a standby passes /replica while it receives WAL and its lag is within the limit', () => {
     known.become('pg03', 2 * MEGABYTE);
     isYes(known.answers().replica(2 * MEGABYTE), /2097152 bytes behind/);
     isNo(known.answers().replica(MEGABYTE), /2097152 bytes behind, more than 1MB/);
@@ -137,7 +137,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().readOnly(MEGABYTE), /^not the primary \(.*not a usable replica \(/);
   });
 
-  it('a standby does not count as a replica if it receives no WAL, or if its lag is not known', () => {
+  it('a standby fails /replica if it receives no WAL, or if its lag is not known', () => {
     known.become('pg02');
     known.replicaNews = { kind: 'known', replication: { receiving: false, lag: 0 }, at: monotonic() };
     isNo(known.answers().replica(MEGABYTE), /receives no WAL/);
@@ -148,7 +148,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().replica(MEGABYTE), /not known whether .* receives WAL: GRANT pg_monitor/);
   });
 
-  it('/sync accepts only the synchronous standby, and only while it is a replica', () => {
+  it('/sync succeeds only on the synchronous standby, and only if /replica succeeds too', () => {
     known.become('pg02');
     isYes(known.answers().sync(MEGABYTE), /the synchronous standby/);
     known.become('pg02', 2 * MEGABYTE);

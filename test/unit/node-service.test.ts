@@ -213,6 +213,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal((await unhealthy()).length, 3);
   });
 
+  // pgcm's predecessor, pgsql-cluster-manager, sends no switchover id.
   it('refuses a pause or move without a switchover id, unless pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
@@ -234,8 +235,8 @@ describe('supervise as the server of the failover API', () => {
     await node.unmigrate(undefined, never);
   });
 
-  // A switchover can die before the old primary has rejoined. Then the supervise that remembers this switchover lets
-  // the old primary rejoin. See orphan-rejoin.test.ts.
+  // `pgcm failover` can die before it has made the old primary a standby. Then supervise on the old primary does this
+  // itself, so it must remember the switchover. See orphan-rejoin.test.ts.
   it('remembers the switchover that asks for a checkpoint, but only if that switchover holds the lock', async () => {
     check.owner = { ...mandate, switchover: 'another' };
     await assert.rejects(node.checkpoint(mandate, never), isCode('lock-lost'));
@@ -409,7 +410,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('on a standby, expects a promotion after somebody has asked whether this standby accepts writes', async () => {
+  it('on a standby, treats probe() (do you accept writes?) as a sign that a promotion is coming', async () => {
     await node.probe(0, never);
     assert.equal(expected, 0);
     postgres.found = { ...postgres.found, inRecovery: true };

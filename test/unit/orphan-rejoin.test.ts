@@ -84,9 +84,9 @@ describe('the rejoin of an old primary as a standby after `pgcm failover` has di
     assert.equal(passed, 1);
   });
 
-  it('does not happen if no switchover has asked this node for a checkpoint or a move', nothingHappens);
+  it('does not happen if this node has not taken part in a switchover', nothingHappens);
 
-  it('does not happen if the switchover was told to leave the old primary as it is', async () => {
+  it('does not happen if the switchover ran with --no-rejoin', async () => {
     owner = held('unwilling');
     orphan.serves({ switchover: 'dead' });
     orphan.serves({ switchover: 'unwilling', noRejoin: true });

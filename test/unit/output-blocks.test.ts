@@ -36,7 +36,7 @@ describe('an [[output]] of the TOML file', () => {
     ]);
   });
 
-  it('has the same values if the text that show-config prints is used as the TOML file', async () => {
+  it('can be read back unchanged from the output of show-config', async () => {
     const full = `${BLOCK}owner = "root:haproxy"
 mode = "0640"
 check = ["/usr/sbin/haproxy", "-c", "-f", "{file}"]

@@ -15,7 +15,10 @@ function mon(agent = 'ocf:heartbeat:pgsql'): CrmMon {
   return readCrmMon(healthy.replaceAll('ocf:heartbeat:pgsql', agent), 'msPostgresql');
 }
 
-/** The lock file is PGSQL.lock. As long as this file exists, ocf:heartbeat:pgsql does not start an old primary. */
+/**
+ * The lock file is PGSQL.lock. As long as this file exists, ocf:heartbeat:pgsql does not start an old primary. In a
+ * rejoin, pgcm lets Pacemaker start the old primary again, as a standby.
+ */
 describe('the resource agent of PostgreSQL on its node', () => {
   let folder: string;
   let parameters: Record<string, string>;
@@ -75,7 +78,7 @@ describe('the resource agent of PostgreSQL on its node', () => {
     );
   });
 
-  it('the manual commands do the same as a rejoin. Without tmpdir, the lock file is in the default folder', async () => {
+  it('the commands shown for a manual rejoin match what pgcm does, and tmpdir has a default', async () => {
     assert.deepEqual(await agent.commands(mon(), 'pg01', never), [`rm -f ${folder}/PGSQL.lock`, cleanup]);
     parameters = {};
     assert.equal(await agent.lockFile(mon(), never), '/var/lib/pgsql/tmp/PGSQL.lock');

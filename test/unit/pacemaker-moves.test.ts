@@ -17,7 +17,7 @@ const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-
 /** A fake of the constraints in Pacemaker's configuration (CIB), as cibadmin shows and changes them. */
 class FakeCib implements MoveTools {
   readonly elements = new Map<string, string>();
-  /** The number of reads after which this node notices deletions. */
+  /** The number of reads that still show a deleted constraint. */
   lateLooks = 0;
   readonly deleted: string[] = [];
 
@@ -132,7 +132,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     );
   });
 
-  it('refuses names that could change the XML', async () => {
+  it('refuses names that could inject XML', async () => {
     const moves = new Moves(new FakeCib(), 'msPostgresql');
     for (const bad of ['', '-x', 'a b', 'a"/><rsc_location', "'", 'a&amp;', 'é', 'x'.repeat(65)]) {
       assert.throws(

@@ -17,7 +17,7 @@ const fixture = (...path: string[]): string => readFileSync(packageFile('test', 
 const healthy = fixture('crm_mon', 'healthy.xml');
 const operators = fixture('cib', 'operator-constraints.xml');
 
-/** At this time, the preference `old` in the fixture has expired, and `cli-prefer-msPostgresql` has not expired. */
+/** At this time, the constraint `old` in the fixture has expired, but `cli-prefer-msPostgresql` is still active. */
 const now = Date.parse('2026-11-21T13:06:00Z');
 
 function obstacles({
@@ -94,7 +94,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.match(found.wayOut, /stonith_admin --confirm pg03/);
   });
 
-  it('a failed action is reported in the words of Pacemaker. If a lock file keeps the old primary down, the report names this file', () => {
+  it('a failed action is reported with the message of Pacemaker, and with PGSQL.lock if the agent uses it', () => {
     const found = only({ mon: fixture('crm_mon', 'moved.xml') });
     assert.equal(found.kind, 'failed-action');
     assert.equal(found.text, 'monitor of pgsql failed on pg03 at 2026-11-21 13:05:54Z: not running');
@@ -156,7 +156,8 @@ describe('obstacles to a switchover in Pacemaker', () => {
   });
 
   it('only constraints that may prevent a move of the primary are reported', () => {
-    // These constraints have a finite score, are for another resource, name no role, or keep PostgreSQL off an arbiter.
+    // None of these pins the primary: a has a finite score, b and e are for other resources, c names no role, and d
+    // only keeps PostgreSQL off a quorum-only node.
     const harmless = [
       'id="a" rsc="msPostgresql" role="Promoted" node="pg01" score="100"',
       'id="b" rsc="other" role="Promoted" node="pg01" score="INFINITY"',

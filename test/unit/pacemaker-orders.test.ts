@@ -14,7 +14,10 @@ import { untilAborted } from '../../src/util/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
-/** The resource agent sends its requests to a real socket. PostgreSQL and the control loop are simulated. */
+/**
+ * The resource agent forwards each action of Pacemaker to `pgcm supervise` through a socket. Here the socket is real,
+ * and PostgreSQL is simulated. An answer starts with an OCF exit code: 0 (success), 1 (error) or 8 (primary).
+ */
 describe('the actions that Pacemaker requests through the resource agent', () => {
   const primary: LocalView = { state: 'primary', timeline: 3, streams: false, position: 0n, isKnown: true };
   let folder: string;
@@ -107,7 +110,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
   });
 
-  it('with rebuild=no, data is copied if a rewind was interrupted, but not if the old data is intact', async () => {
+  it('with rebuild=no, a new copy replaces half-rewound data, but not intact data', async () => {
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },

@@ -28,7 +28,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
       ...more,
     })?.score;
 
-  it('the primary that the record confirms has the highest score; any other primary gets -INFINITY', () => {
+  it('the primary named in the record has the highest score; any other primary gets -INFINITY', () => {
     const primary = { state: 'primary', timeline: 3 } as const;
     assert.equal(score(primary, { member: 'pg01' }), 1_003);
     assert.equal(score(primary), '-INFINITY');
@@ -53,7 +53,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
   });
 });
 
-describe('the first record of who may be promoted', () => {
+describe('the initial record, which a new cluster writes to etcd', () => {
   const create = async (
     data: Readonly<Record<string, Partial<StandbyData> | PgcmError>>,
     member: string,

@@ -47,7 +47,7 @@ interface Case {
   readonly without?: RegExp;
 }
 
-/** Options for members whose PostgreSQL is run by pgcm. */
+/** Options that apply only if pgcm itself runs PostgreSQL. */
 const onlyNative =
   /^(member|standby)-|^cluster-members$|^agent-socket$|^(silence|hang|isolation)-timeout$|^postgres-(config|log)-file$/;
 

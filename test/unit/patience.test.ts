@@ -11,7 +11,7 @@ function holdUp(ms: number): void {
   while (monotonic() < end);
 }
 
-describe('a timer for answers from other hosts', () => {
+describe('a timeout for answers from other hosts', () => {
   it('fires when its time is over, and not before', async () => {
     const start = monotonic();
     await new Promise<void>((resolve) => patientTimer(40, resolve));
@@ -28,7 +28,7 @@ describe('a timer for answers from other hosts', () => {
     assert.equal(came, 0);
   });
 
-  it('lets a process that was blocked read the pending answers first, and fires only then', async () => {
+  it('after this process was blocked, fires only when the waiting answers have been read', async () => {
     const server = createServer((socket) => socket.write('here'));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const socket: Socket = connect((server.address() as AddressInfo).port, '127.0.0.1');

@@ -43,7 +43,7 @@ describe('Patroni', () => {
     return primary.kind === 'one' ? primary.name : primary.kind;
   };
 
-  describe('the contract of all cluster managers', () => {
+  describe('the tests that every cluster manager must pass', () => {
     clusterManagerContract(() => {
       const on = (member: string): ManagerOnHost => {
         const there = manager.remote.on(member);
@@ -176,7 +176,8 @@ describe('Patroni', () => {
       });
     }
 
-    it('if requests take long, schedules the switchover for a later time, so that Patroni accepts the request', async () => {
+    // pgcm always uses Patroni's scheduled switchover, and Patroni refuses a start time that is already in the past.
+    it('on a slow network, chooses a later start time, so that Patroni accepts the request', async () => {
       fake.delay = 150;
       await manager.switchover('pg02', id, never);
       assert.equal(fake.changes.length, 1);
@@ -218,8 +219,7 @@ describe('Patroni', () => {
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
-        // `other` is a supervise that does not remember the request: a second supervise, or the first supervise after a
-        // restart.
+        // `other` simulates a second or restarted `pgcm supervise`, which does not know about the request.
         other = Patroni.create(fake.config(), new FakeLog());
         end = undefined;
         fake.onSwitchover = () => new Promise((resolve) => (end = resolve));
@@ -238,7 +238,11 @@ describe('Patroni', () => {
         const looks = (): number => fake.reads.get('pg01 /cluster') ?? 0;
         const before = looks();
         await eventually(() => looks() > before + 4);
-        assert.equal(isDone, false, 'the withdrawal must not end while the old primary may still stop');
+        assert.equal(
+          isDone,
+          false,
+          'cancelSwitchover() must not return while Patroni could still stop the old primary',
+        );
         event();
         await done;
       };
@@ -272,7 +276,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('never sends clients to localhost, and never sends a password over http', async () => {
+  it('never sends clients to localhost; sends no password over http if all patroni-urls use https', async () => {
     fake.member('pg02').host = 'localhost';
     const view = await manager.look(never);
     assert.throws(() => addressOf(view, 'pg02'), /localhost has only the address .*write an IP address/);

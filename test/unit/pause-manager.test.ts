@@ -24,6 +24,10 @@ test('if the primary is unknown, no database matches it, not even one that has n
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
 
+/**
+ * The pause manager sends PAUSE and RESUME to the local PgBouncers. A pause can have several reasons at once: a
+ * switchover (`request:ID`), a call of the failover API (`api`), or a lost primary (`hold`).
+ */
 describe('the pause manager', () => {
   let bouncers: readonly [FakeBouncer, FakeBouncer];
   let log: FakeLog;
@@ -139,7 +143,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause while a PgBouncer does not lead to the target, and the error names the wrong address', async () => {
+  it('keeps the pause while a PgBouncer still points to the old primary, and names its address', async () => {
     await pause(1_000, 10_000);
     await assert.rejects(
       pauses.resume(target, 50, never),
@@ -155,6 +159,7 @@ describe('the pause manager', () => {
     await pauses.resume(undefined, 1_000, never);
   });
 
+  // Otherwise, one failed login during the switchover would make PgBouncer wait 15 s before it connects again.
   it('shortens server_login_retry during a pause, even after a RELOAD', async () => {
     await pause(1_000, 10_000);
     for (const bouncer of bouncers) {
@@ -213,7 +218,7 @@ describe('the pause manager', () => {
     await eventually(() => !pauses.paused);
   });
 
-  it('does nothing for a caller that has given up while waiting for its turn', async () => {
+  it('ignores a queued pause whose caller has already given up', async () => {
     await pause(1_000, 10_000);
     await assert.rejects(pauses.pause({ timeout: 1_000, expiry: 1_000 }, old, AbortSignal.abort()), (error) =>
       hasCode(error, 'aborted'),
@@ -277,7 +282,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('waits for a PgBouncer that is down, until it is back and leads to the target', async () => {
+  it('waits until a stopped PgBouncer is back and points to the new primary', async () => {
     await pause(1_000, 10_000);
     for (const bouncer of bouncers) bouncer.file = () => leading(target);
     await bouncers[0].reload(never);
@@ -355,7 +360,7 @@ describe('the pause manager', () => {
 
   it('logs once that another program has paused PgBouncer, and sends its own PAUSE after that pause ends', async () => {
     scope = ['app'];
-    // The supervise of pgsql-cluster-manager pauses PgBouncer in this way.
+    // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
     await bouncers[0].pause('all', never);
     await hold('request:a');
     const told = (): unknown[] =>

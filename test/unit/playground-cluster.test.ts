@@ -61,7 +61,7 @@ test('if Patroni does not answer or cannot reach etcd, neither the primary nor t
   }
 });
 
-test('if pgcm runs PostgreSQL, a member counts as primary only if the record in etcd and its own report say so', () => {
+test('if pgcm runs PostgreSQL, a member is primary only if etcd names it and it reports that role', () => {
   const response = (...values: readonly object[]): object => ({
     response_range: {
       kvs: values.map((one) => ({ value: Buffer.from(JSON.stringify(one)).toString('base64') })),

@@ -151,6 +151,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, false);
   });
 
+  // settle() tells the monitor that the cluster manager now shows the promotion.
   it('forgets a promotion once the cluster manager shows it, and notices the next promotion', async () => {
     await becomes(standby(1));
     await becomes(primary(2));
@@ -234,8 +235,8 @@ describe('the monitor of PostgreSQL', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // The timer of the answer and the timer of the wait may each fire a millisecond early. If the answer comes a
-    // millisecond early, the wait is also two milliseconds shorter.
+    // The tolerance is 4 ms. The answer may come 1 ms early, which shortens the wait by 2 ms. The timer of the wait may
+    // also fire 1 ms early.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { run } from '../fakes/switchover-run.js';
 import { FakeCluster, hang } from '../fakes/switchover.js';
 
-/** The target of the switchover accepts writes immediately, but its address is published in etcd a little later. */
+/** The target (the standby to promote) accepts writes at once, but its address appears in etcd 100 ms later. */
 function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
   cluster.onMove = () => {
     cluster.primary = 'pg02';
@@ -16,7 +16,7 @@ function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
 }
 
 describe('the wait for the new primary', () => {
-  it('ends when the address of the target is published, if the target has already answered that it accepts writes', async () => {
+  it('ends without another query if the target accepted writes just before etcd got its address', async () => {
     const cluster = new FakeCluster();
     publishedLate(cluster, () => cluster.faults.set('probe pg02', hang));
     const { status, message } = await run(cluster);

@@ -5,11 +5,14 @@ import { proxyMetrics } from '../../src/proxy/metrics.js';
 import { Latest } from '../../src/util/latest.js';
 import { Tally } from '../../src/util/tally.js';
 
-/** A hold: the proxy pauses its clients, because it finds no primary. */
+/**
+ * A hold: the proxy pauses its clients, because it finds no primary. A hold ends with a new primary (`route`), with the
+ * return of the old primary (`recovered`), or after hold-timeout (`over`).
+ */
 describe('the metrics of a hold', () => {
   const state = new Latest<HoldState>({ kind: 'none' });
   const counts = new Tally(['route', 'recovered', 'over']);
-  // This test does not read the metrics of the proxy itself.
+  // `proxy` can be empty, because this test reads only the hold metrics.
   const metrics = proxyMetrics({ proxy: {} as never, hold: { state, counts }, outputs: [] });
   const valueOf = (name: string): number | undefined =>
     metrics.find((metric) => metric.name === name)?.read()[0]?.value;

@@ -20,8 +20,9 @@ const OLD = '10.0.0.1';
 const NEW = '10.0.0.2';
 
 /**
- * A switchover writes a pause request to etcd. Later, a release tells the proxies to let their clients continue. The
- * route is the published address of the primary. A route is verified when every PgBouncer uses it.
+ * A switchover writes a pause request to etcd. Later, it sets the request to `release`, which lets clients continue.
+ * The request vanishes if the switchover dies. The route is the address of the primary in etcd. A route is verified
+ * when every PgBouncer of the proxy uses it.
  */
 describe('a proxy during a switchover', () => {
   let routes: FakeRoutes;
@@ -248,7 +249,7 @@ describe('a proxy during a switchover', () => {
     await eventually(() => !bouncer.paused);
   });
 
-  it('if it starts during a switchover, pauses its clients before it registers', async () => {
+  it('if it starts during a switchover, pauses its clients before it registers in etcd', async () => {
     requests.put(request());
     start();
     await eventually(() => written.length > 0);

@@ -20,7 +20,7 @@ const FIRST = '10.0.0.1';
 const SECOND = '10.0.0.2';
 const THIRD = '10.0.0.3';
 
-/** The route is the published address of the primary. */
+/** The route is the address of the primary, which `pgcm supervise` publishes in etcd. */
 describe('the proxy', () => {
   let routes: FakeRoutes;
   let config: FakeConfig;
@@ -80,7 +80,7 @@ describe('the proxy', () => {
     assert.deepEqual([config.writes, bouncers[0]?.commands], [[], []]);
   });
 
-  it('writes the config file, reloads each PgBouncer, and checks to which address each PgBouncer leads', async () => {
+  it('writes the config file, reloads each PgBouncer, and checks that each one uses the new address', async () => {
     routes.put(FIRST);
     start();
     await applied(FIRST);
@@ -134,8 +134,8 @@ describe('the proxy', () => {
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // Only the databases for readers change. So a check of the databases that lead to the primary cannot show that the
-    // RELOAD has failed.
+    // Only the standby entries change. The proxy checks only the primary entries in SHOW DATABASES, so it cannot see
+    // from there that this RELOAD failed.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -312,7 +312,7 @@ describe('the proxy', () => {
     start();
     await applied(first);
     routes.tell({ kind: 'route', route: { address: parseAddress(second), revision: 1n }, restored: true });
-    // The restored route may be older than the route that clients use, so the proxy does not apply it yet.
+    // This route may come from the backup. So the proxy applies it only when the newest cluster state agrees.
     await stays(() => proxy.published?.address === first, 30);
     newest.set(next);
     await applied(second);

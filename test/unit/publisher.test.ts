@@ -13,7 +13,7 @@ import { eventually, stays } from '../support/eventually.js';
 /**
  * What the words in these tests mean:
  * - The route: the address of the primary, as published in etcd.
- * - A view: one answer of the cluster manager, with the state of all members.
+ * - A view: one answer of the cluster manager (Pacemaker, Patroni or pgcm itself), with the state of all members.
  * - The entitlement record: a key in etcd that exists only if pgcm runs PostgreSQL. It confirms a promotion by
  *   naming the new primary.
  */
@@ -227,7 +227,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('does not accept a view from before the promotion as proof that the cluster manager shows the promotion', async () => {
+  it('after a promotion, waits for a newer view even if an old view shows this node as primary', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -243,7 +243,7 @@ describe('the publisher of the route', () => {
     );
   });
 
-  it('does not publish a promotion that it has not seen itself, even if the entitlement record confirms it', async () => {
+  it('publishes a confirmed promotion only if it has also seen the local PostgreSQL being promoted', async () => {
     routes.put('10.77.0.11');
     record = { exists: true, claimedByUs: false, confirmsUs: true };
     start('pg02');
@@ -271,8 +271,8 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks >= 1);
     const { looks } = manager;
     assert.ok(!publisher.expectPromotion());
-    // The first reading of the route causes one more view. If the publisher asked often, there would be four views per
-    // second.
+    // One extra view is expected, because the first read of the route triggers it. Fast polling would cause four views
+    // per second.
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
@@ -308,7 +308,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('ignores the answer to its own write if the watch of the route has already reported a later write', async () => {
+  it('does not let a late answer to its own etcd write hide a newer write of another process', async () => {
     const publish = routes.publish.bind(routes);
     routes.publish = async (address, expected) => {
       routes.publish = publish;

@@ -8,7 +8,7 @@ import { recordsDocument } from '../../scripts/docs/records.js';
 
 const document = fileURLToPath(new URL('../../../docs/records.md', import.meta.url));
 
-describe('the documentation of the records', () => {
+describe('docs/records.md, which describes the JSON documents of pgcm', () => {
   it('is current', () => {
     const text = readFileSync(document, 'utf8');
     assert.ok(
@@ -28,7 +28,7 @@ describe('the documentation of the records', () => {
     }
   });
 
-  it('shows which fields are lists, which fields are optional, and which fields exist only with a certain kind', () => {
+  it('marks lists, optional fields, and fields that depend on the value of `kind`', () => {
     const schema = z.object({
       kinds: z
         .discriminatedUnion('kind', [

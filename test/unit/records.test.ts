@@ -101,7 +101,7 @@ describe('records', () => {
     assert.deepEqual(there(seenProxy, seen), seen);
   });
 
-  it('contain revisions as text, because JSON parsers would round such numbers', () => {
+  it('store 64-bit etcd revisions as strings, because JSON parsers would round them', () => {
     assert.deepEqual(JSON.parse(pauseRequest.serialise(request)), {
       id: '5f0c',
       phase: 'release',

@@ -84,7 +84,7 @@ describe('the registration of a proxy', () => {
     assert.equal(told[1]?.pause.kind, 'paused');
   });
 
-  it('if PgBouncer was down, publishes that it works as soon as it has accepted the route', async () => {
+  it('clears the error of a restarted PgBouncer without waiting for the next periodic check', async () => {
     stop.abort();
     await running;
     bouncer.stop();

@@ -130,7 +130,7 @@ describe('an old primary', () => {
   }
 });
 
-describe('rejoin', () => {
+describe('the rejoin of an old primary as a standby', () => {
   type State = 'down' | 'standby' | 'streaming' | 'primary';
   const never = new AbortController().signal;
   const order = { primary: { name: 'pg02', address: parseAddress('10.77.0.12') }, timeout: 2_000 };
@@ -209,7 +209,7 @@ describe('rejoin', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('prints commands that fail and change nothing if PostgreSQL runs when the commands are executed', async () => {
+  it('prints repair commands that refuse to run while postmaster.pid exists', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'pgcm-rejoin-'));
     try {
       dataDirectory = join(folder, 'main');
@@ -267,7 +267,7 @@ describe('rejoin', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('repeats the request if the cluster manager was too busy, and checks the lock each time', async () => {
+  it('repeats the start request to a busy cluster manager, and checks the failover lock each time', async () => {
     readmitting('streaming');
     const readmit = manager.rejoin.bind(manager);
     let refusals = 2;

@@ -7,10 +7,10 @@ import { eventually, stays } from '../support/eventually.js';
 const never = new AbortController().signal;
 
 /**
- * With Patroni, supervise runs on other hosts than PostgreSQL, and each supervise answers for all members. The route is
- * the published address of the primary.
+ * With Patroni, `pgcm supervise` does not run on the database hosts. Each supervise reaches all members through
+ * Patroni's REST API. The route is the address of the primary, as published in etcd.
  */
-describe('two supervise processes that answer for members on other hosts', () => {
+describe('two supervise processes for one Patroni cluster', () => {
   let site: RemoteSite;
   beforeEach(async () => {
     site = new RemoteSite();
@@ -23,7 +23,7 @@ describe('two supervise processes that answer for members on other hosts', () =>
     findings: readonly { readonly weight: string; readonly kind: string }[],
   ): readonly string[] => findings.map(({ weight, kind }) => `${weight} ${kind}`);
 
-  it('publish a new primary, with the time that a failover may take', async () => {
+  it('publish a new primary, and how long Patroni may need to replace a lost one', async () => {
     assert.equal(site.topologies.current?.replacedWithin, 35_000);
     site.patroni.promote('pg03');
     await eventually(() => site.route === '10.77.0.13');

@@ -34,7 +34,7 @@ describe('a standby', () => {
     assert.equal(see({ lag: 2 * MAX }), false);
   });
 
-  it('becomes healthy again after too much lag only when its lag has fallen to half of the limit', () => {
+  it('recovers from too much lag only when its lag has fallen to half of the limit', () => {
     assert.equal(see({ lag: 2 * MAX }), false);
     const flapping = [16, 32, 16, 32, 16].map((megabytes) => see({ lag: megabytes * MB }));
     assert.deepEqual(flapping, [false, false, false, false, false]);

@@ -16,7 +16,8 @@ const confirmed: Entitlement = {
 };
 
 /**
- * What the words in these tests mean (more in docs/agent.md):
+ * The replication manager is the part of `pgcm supervise` that chooses the synchronous standbys. Terms in these tests
+ * (more in docs/agent.md):
  * - The record: a key in etcd. It says who is the primary, on which timeline, and who may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted.
  * - The list: the standbys in `synchronous_standby_names`. Commits wait for them.
@@ -82,6 +83,7 @@ describe('the replication manager', () => {
         primary.names === listOf(standbys),
     );
 
+  // A test row is a small transaction that changes no table. If its commit waits, the barrier is in effect.
   it('to add a standby, sets the barrier, writes test rows, writes the record, and changes the list, in this order', async () => {
     store.put(confirmed);
     primary.comes('pg02');
@@ -93,8 +95,7 @@ describe('the replication manager', () => {
       'record pg01,pg02',
       `names ${listOf(['pg02'])}`,
     ]);
-    // The replication manager has written two test rows. The recorded position comes after these rows, and the standby
-    // has flushed all WAL up to this position.
+    // The record stores the WAL position after the two test rows. The standby has flushed all WAL up to there.
     assert.equal(store.record.entitled.get('pg02'), 0x1020n);
     assert.equal(store.record.counter, 2);
   });
@@ -166,7 +167,7 @@ describe('the replication manager', () => {
     assert.ok(store.written.every(({ entitled }) => !entitled.has('pg02')));
   });
 
-  it('confirms the loss of a standby on a new connection, then removes it from the record, then from the list', async () => {
+  it('rechecks a lost standby in a new session, then removes it from the record, then from the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -177,7 +178,7 @@ describe('the replication manager', () => {
     assert.deepEqual(did, ['look anew', 'record pg01', 'names ']);
   });
 
-  it('keeps a standby if only an old connection reports it as gone, which happens after the postmaster was killed', async () => {
+  it('keeps a standby if only a session that outlived a killed postmaster reports it as gone', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -264,7 +265,7 @@ describe('the replication manager', () => {
     manage();
     await eventually(() => did.some((line) => line.startsWith('names FIRST 1000')));
     await eventually(() => primary.names === '');
-    // The test rows are cancelled, and the list is changed only after a write of the record.
+    // The manager cancels the waiting commits of its test rows. It writes the record before it removes the barrier.
     assert.equal(primary.cancelled.length > 0, true);
     assert.equal(did[did.indexOf('names ') - 1], 'record pg01');
     assert.ok(store.record.counter > 10);
@@ -301,7 +302,7 @@ describe('the replication manager', () => {
     assert.equal(store.late?.(), false, 'the late write must not change the record');
   });
 
-  it('continues if a write without an answer has succeeded', async () => {
+  it('continues if etcd has applied a write, but its answer was lost', async () => {
     store.put(confirmed);
     store.fates.push('doubt-made');
     primary.comes('pg02');
@@ -343,7 +344,7 @@ describe('the replication manager', () => {
     await stays(() => primary.names === barrierAround([]), 300);
   });
 
-  it('first writes the record, and then removes the barrier that a killed agent has left', async () => {
+  it('first writes the record, and then removes a barrier left by an interrupted promotion', async () => {
     primary.set(barrierAround([]));
     store.put(confirmed);
     manage();
@@ -388,7 +389,7 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('a new process terminates the session of a frozen process, so that session cannot change the list', async () => {
+  it('a new supervise terminates the session of a frozen one, so the frozen one cannot change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();

@@ -11,7 +11,7 @@ import { topologyOf } from '../fakes/topologies.js';
 
 const never = new AbortController().signal;
 
-describe('route-allow', () => {
+describe('the option route-allow, which limits the addresses that clients can be sent to', () => {
   it('accepts networks and single addresses of IPv4 and IPv6, and allows every address if the list is empty', () => {
     const allows = allowedBy(['10.77.0.0/24', '192.0.2.7', '2001:db8::/64']);
     const allowed = ['10.77.0.12', '192.0.2.7', '2001:db8::1', '10.77.1.1', '192.0.2.8', '2001:db9::1'];

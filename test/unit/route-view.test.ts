@@ -20,6 +20,7 @@ const changed = (parts: Partial<PublishedMember>): PublishedTopology => {
   };
 };
 
+/** etcd stores the address of the primary and the topology in separate keys, so they can disagree for a moment. */
 describe('the values for templates', () => {
   it('contain the address of the primary, and all members', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg01'));

@@ -47,7 +47,7 @@ describe('the files that pgcm init and pgcm join write', () => {
     assert.deepEqual(await problems('proxy', appHostConfig(host, 5432, etcdAccess(endpoints))), []);
   });
 
-  it('new members of etcd are added, and everything else stays as it is', () => {
+  it('an update of etcd-endpoints leaves the rest of the configuration file unchanged', () => {
     const before = databaseHostConfig(host, place, etcdAccess(endpoints.slice(0, 1)));
     const own = before.replace('# Written', '# Ours\n# Written');
     const after = withEndpoints(own, endpoints);

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { System } from '../../src/setup/system.js';
 
-// `pgcm init` and `pgcm join` run as root, and write into folders of other users. These users can put links there.
+// `pgcm init` and `pgcm join` run as root, and write into folders of other users. Such a user could plant a symbolic
+// link there, to make root change another file.
 describe('the installation does not change the target of a link', () => {
   const system = new System(new AbortController().signal);
   const access = { owner: `${userInfo().uid}:${userInfo().gid}`, mode: 0o644 };

@@ -79,7 +79,7 @@ describe('tokens for new hosts', async () => {
     assert.ok(!readFileSync(join(folder, id), 'utf8').includes(secret));
   });
 
-  it('the text of a token identifies the cluster. An incomplete text is reported', async () => {
+  it('a token identifies its cluster, and a truncated token is refused', async () => {
     const text = await tokens.create(cert, { kind: 'database', hosts: 5 }, 0);
     assert.ok(isFrom(parseToken(text), cert));
     assert.ok(!isFrom(parseToken(text), (await newAuthority(signal)).cert));

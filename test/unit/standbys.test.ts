@@ -16,6 +16,10 @@ const look = (...walsenders: readonly Walsender[]): ReplicationLook => ({
   ...{ names: '', flushed: 0x1000_0000n, statusInterval: 1_000, walsenders },
 });
 
+/**
+ * The primary makes a standby promotable by making it synchronous and noting that in etcd. These tests cover which
+ * standbys qualify.
+ */
 describe('the standbys', () => {
   let refused: string[];
   let standbys: Standbys;

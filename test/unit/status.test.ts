@@ -141,7 +141,7 @@ describe('the status of a healthy cluster', () => {
     );
   });
 
-  it("names the members that may be promoted if pgcm's own agent is used", async () => {
+  it('names the members that may be promoted, if pgcm runs PostgreSQL', async () => {
     assert.doesNotMatch(statusText(await look()), /Entitled/);
     entitlements.put({
       ...{ system: '7', counter: 1, primary: 'pg01', timeline: 4, claim: undefined, highest: 4 },
@@ -231,7 +231,7 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('shows when the address was published, even if only the history of switchovers contains this time', async () => {
+  it('takes the time of the last primary change from the switchover history if necessary', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
@@ -262,7 +262,7 @@ describe('if all nodes still run the supervise of the older tool pgsql-cluster-m
     assert.deepEqual(new Set(json.members.map(({ online }) => online)), new Set([undefined]));
   });
 
-  it('a topology from before the last failover is not used for the roles', async () => {
+  it('roles are shown as unknown if the cluster state in etcd is older than the last failover', async () => {
     const route = { address: '10.77.0.12', revision: routes.put('10.77.0.12'), appliedAt: '' };
     for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
     const status = await look();
@@ -374,7 +374,7 @@ describe('the section "Wrong" of the status', () => {
     ['held', 'held: no primary'],
     ['over', 'errors: no primary'],
   ] as const) {
-    it(`if a proxy finds no primary, the state "${kind}" of its clients is shown, with the reason in the JSON document`, async () => {
+    it(`shows "${shown}" for a proxy without a primary, and gives the reason in JSON`, async () => {
       const why = 'nothing listens at 10.77.0.11';
       proxies.put(proxyOf('app01', { hold: { kind, why } }));
       const status = await look();

@@ -19,7 +19,7 @@ const absent = (): Promise<never> => Promise.reject(new PgcmError('unavailable',
 /** A PostgreSQL that does not run: every call fails. */
 const nowhere = new Proxy({}, { get: () => absent }) as Postgres & ReplicationControl;
 
-describe('supervise with a cluster manager that reports each change by itself, on a host without PostgreSQL', () => {
+describe('supervise on a host without PostgreSQL, with a cluster manager that needs no polling', () => {
   let stop: AbortController;
   let running: Promise<unknown>;
   let manager: FakeManager;

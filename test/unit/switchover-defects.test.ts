@@ -111,7 +111,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
     });
   }
 
-  it('clients continue only on the target, and only after the target accepts writes', async () => {
+  it('clients continue only on the new primary, and only after it accepts writes', async () => {
     const cluster = new FakeCluster();
     const primaryAtResume: string[] = [];
     cluster.faults.set('resume', () => {
@@ -119,7 +119,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
       return Promise.resolve();
     });
     cluster.onMove = () => {
-      // The published route changes, but the target is still in recovery.
+      // etcd already has the address of the new primary, but that server is still in recovery.
       cluster.routes.put(cluster.addressOf('pg02'));
       cluster.primary = 'nobody';
       setTimeout(() => {

@@ -30,7 +30,7 @@ describe('a switchover and the proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('also pauses a proxy that starts during the pause, and lets its clients continue on the target', async () => {
+  it('also pauses a proxy that starts during the pause, and resumes it on the new primary', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       cluster.join('app02');
@@ -67,7 +67,7 @@ describe('a switchover and the proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('does not move the primary if the pause is nearly over', async () => {
+  it('does not move the primary if the pause would expire too soon (pause-expiry)', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 150)));
     const outcome = await run(cluster, cluster.context({ pauseExpiry: 200 }));
@@ -119,7 +119,7 @@ describe('a switchover and the proxies', () => {
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {
       orders.push([name, expiry]);
-      // The supervise of pg03 restarts while the other nodes are being paused, and ends the pause that it finds.
+      // The supervise of pg03 restarts while other nodes are being paused. At startup, it resumes its PgBouncer.
       if (name === 'pg03' && orders.length <= 3) setTimeout(() => cluster.paused.delete('pg03'), 10);
     };
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 50)));
@@ -155,7 +155,7 @@ describe('a switchover and the proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('does not pause a node through the failover API if the proxy of this node is registered', async () => {
+  it('leaves the pause of a node to its proxy, if it has one, and does not also ask supervise', async () => {
     const cluster = new FakeCluster();
     cluster.join('pg03-proxy');
     cluster.inspections.set('pg03', (found) => ({ ...found, proxy: 'pg03-proxy' }));

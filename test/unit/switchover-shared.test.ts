@@ -5,8 +5,11 @@ import type { SwitchoverReport } from '../../src/domain/switchover.js';
 import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
-/** The members are on other hosts than supervise, as with Patroni. */
-describe('a switchover in which each supervise process answers for all members', () => {
+/**
+ * As with Patroni, `pgcm supervise` runs on separate hosts (ops1 and ops2) and not on the database hosts. The target is
+ * the standby that becomes the new primary.
+ */
+describe('a switchover in which any supervise process can act for the whole cluster', () => {
   let cluster: FakeCluster;
   beforeEach(() => {
     cluster = new FakeCluster();

@@ -69,7 +69,7 @@ describe('a switchover with problems', () => {
   });
 
   describe('shortly after another failover', () => {
-    /** While `tells` returns true, the node of the primary reports the properties in `rest` for every standby. */
+    /** Overrides the reported state of every standby with `rest`, as long as `tells()` returns true. */
     const standbys = (cluster: FakeCluster, rest: Partial<Member>, tells: () => boolean): void =>
       void cluster.inspections.set('pg01', ({ manager, ...found }) => {
         if (manager === undefined || !tells()) return { ...found, manager };

@@ -145,7 +145,7 @@ describe('a switchover', () => {
   });
 
   for (const dead of ['pg01', 'pg02']) {
-    it(`withdraws the completed move request through another node if ${dead} does not answer`, async () => {
+    it(`after the move, removes the move request through another node if ${dead} does not answer`, async () => {
       const cluster = new FakeCluster();
       cluster.faults.set(`unmigrate via ${dead}`, hang);
       const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -180,7 +180,7 @@ describe('a switchover', () => {
     const outcome = await run(cluster, cluster.context({ promoteTimeout: 50 }));
     assert.equal(outcome.status, 5);
     assert.deepEqual(leftovers(cluster), nothing);
-    // The resume must name the address, because the key in etcd might already name the target.
+    // The resume request must name the old primary, because etcd might already have the address of pg02.
     assert.ok(
       cluster.deeds.includes('resume pg01 10.77.0.11'),
       `clients must continue on pg01: ${cluster.deeds.join(', ')}`,

@@ -16,7 +16,7 @@ function mistake(text: string): { at: string; why: string } {
     compileTemplate(text, '/etc/pgbouncer/pgbouncer.ini.template');
   } catch (error) {
     assert.ok(hasCode(error, 'bad-template'), `the error must have the code bad-template: ${String(error)}`);
-    // The message must not be the message of the parser, which contains names of tokens.
+    // Users must not see the raw Handlebars error, which lists internal token names.
     assert.doesNotMatch(describeError(error), /Parse error|Expecting|got '/);
     const [, at, why] =
       /^\/etc\/pgbouncer\/pgbouncer\.ini\.template:(\d+:\d+): (.*)$/.exec(error.message) ?? [];
@@ -201,7 +201,7 @@ describe('a template', () => {
     assert.equal(mistake('{{/* a\nb */}}\r\n{{.Host}}{{Foo}}').at, '3:12');
   });
 
-  it('inside #each, refuses a plain name that the items of the list do not have', () => {
+  it('inside #each, refuses {{Host}}, because outer values need ../ or @root', () => {
     const text: Shape = { kind: 'text' };
     const item: Shape = { kind: 'fields', fields: { Name: text } };
     const names: Shape = { kind: 'fields', fields: { Host: text, Standbys: { kind: 'list', item } } };

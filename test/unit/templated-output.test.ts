@@ -119,7 +119,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.equal(lines('reload').length, 3);
   });
 
-  it('writes an earlier address again after an attempt to apply a later address has failed', async () => {
+  it('rewrites the file if the primary moves back after a failed reload', async () => {
     const reload = [program('reload', 'test -e "$(dirname "$0")/up"')];
     writeFileSync(join(folder, 'up'), '');
     const output = open({ reload });

@@ -71,7 +71,7 @@ async function run(source: string, { timeoutMs = 60_000, pattern = '', interrupt
     timeoutMs,
     mayBeEmpty: pattern !== '',
     signal: controller.signal,
-    // If this variable is set, the inner tests report to the outer `node --test` and not to the reporter of pgcm.
+    // NODE_TEST_CONTEXT must be unset. Otherwise these tests would report to the outer `node --test`.
     environment: { ...process.env, NODE_TEST_CONTEXT: undefined },
     print: (text) => {
       printed += text;

@@ -28,7 +28,7 @@ describe('the topology that a proxy follows', () => {
     await running;
   });
 
-  it('goes back to the restored topology after a restore of etcd, but the proxy remembers the newest one', async () => {
+  it('after a restore of etcd, `latest` is the restored topology, and `newest` keeps the newer one', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const feed = new TopologyFeed(topologies, new FakeLog());
     const stop = new AbortController();

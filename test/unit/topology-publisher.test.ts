@@ -115,7 +115,8 @@ describe('the publisher of the topology', () => {
     await eventually(() => topologies.current?.members[2]?.up === false);
   });
 
-  it('writes a promotion and its route in one transaction, with the current role of the old primary', async () => {
+  // The new topology must show the old primary as stopped.
+  it('after a promotion, writes topology and route in one etcd transaction', async () => {
     topologies.put(topologyOf('pg01'));
     const expected = routes.put('10.77.0.11');
     local = 'pg02';
@@ -136,7 +137,7 @@ describe('the publisher of the topology', () => {
     assert.equal(routes.reading.kind === 'route' && routes.reading.route.address, '10.77.0.12');
   });
 
-  it('publishes a promotion even if the newest view of the cluster still has the old timeline', async () => {
+  it('publishes a promotion even if the cluster manager still reports the old timeline', async () => {
     topologies.put(topologyOf('pg01', { timeline: 1 }));
     const expected = routes.put('10.77.0.11');
     local = 'pg02';
@@ -186,7 +187,7 @@ describe('the publisher of the topology', () => {
     assert.equal(writes, 0);
   });
 
-  it('on other nodes, publishes after a while that the primary is gone, and which member has replaced it', async () => {
+  it("on a standby's node, waits before it marks the primary as lost, then publishes the new primary", async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg03';
     see(primary('pg01'));

@@ -66,7 +66,7 @@ for (const cluster of clusters) {
   });
 }
 
-test('a native cluster has no fencing and no resource agent', () => {
+test('with --cluster native (pgcm runs PostgreSQL), there is no fencing and no resource agent', () => {
   const options = parseOptions(['--cluster', 'native']);
   assert.ok(typeof options === 'object');
   assert.deepEqual([options.cluster, options.fencing], ['native', false]);
@@ -108,17 +108,17 @@ test('an acknowledged row that is missing counts as lost', () => {
   );
 });
 
-test('two primaries one after the other are no conflict, even if an answer is late', () => {
+test('a normal change of the primary is not a split brain, even if an acknowledgement arrives late', () => {
   assert.deepEqual(conflicts([ack(1, 1, 'a', 0), ack(2, 2, 'b', 100), ack(3, 3, 'a', 200)]), []);
   assert.deepEqual(conflicts([ack(1, 1, 'a', 0, 150), ack(2, 2, 'b', 100, 105)]), []);
 });
 
-test('two primaries on one timeline are a conflict', () => {
+test('two primaries on one timeline are a split brain', () => {
   const found = conflicts([ack(1, 2, 'a', 0), ack(2, 2, 'b', 100)]);
   assert.match(found.join(), /a and b acknowledged writes on the same timeline \(2\)/);
 });
 
-test('it is a conflict if a write is acknowledged on an old timeline after a write on a newer timeline', () => {
+test('a write acknowledged on an old timeline after one on a newer timeline is a split brain', () => {
   const found = conflicts([ack(1, 1, 'a', 0), ack(2, 2, 'b', 100), ack(3, 1, 'a', 300)]);
   assert.match(
     found.join(),

@@ -14,6 +14,7 @@ function pool(database: string, clientsWaiting: number, servers: number): Bounce
   return { database, user: 'app', clientsWaiting, servers, longestWait: 0, poolMode: undefined };
 }
 
+/** The proxy watches for these signs. After each sign, it checks at once whether the primary still works. */
 describe('signs of trouble with the primary', () => {
   let bouncers: readonly [FakeBouncer, FakeBouncer];
   let topology: Latest<PublishedTopology | undefined>;

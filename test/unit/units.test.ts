@@ -42,7 +42,7 @@ for (const name of ['proxy', 'supervise'] as const) {
 }
 
 describe('systemd/patroni.conf', () => {
-  it('removes settings that the unit of supervise has, and adds none', () => {
+  it('only clears settings of pgcm-supervise.service, and adds none', () => {
     const settings = (...path: string[]): readonly string[] =>
       readFileSync(packageFile('systemd', ...path), 'utf8').match(/^\w+=.*$/gm) ?? [];
     const keys = settings('pgcm-supervise.service').map((line) => line.slice(0, line.indexOf('=')));
@@ -55,7 +55,7 @@ describe('systemd/patroni.conf', () => {
   });
 });
 
-it('with the drop-ins for the resource agent, supervise has the groups of the proxy and of Pacemaker', () => {
+it('with the systemd drop-ins for Pacemaker, supervise is in the groups pgcm and haclient', () => {
   const guide = readFileSync(packageFile('docs', 'install-agent.md'), 'utf8');
   const dropIns = [...guide.matchAll(/systemd\/([a-z]+\.conf)/g)].map(([, name = '']) => name);
   assert.equal(dropIns.length, 2);

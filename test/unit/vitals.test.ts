@@ -21,7 +21,7 @@ describe('the check for stuck loops in a daemon', () => {
     );
   });
 
-  it('stops the messages to the watchdog while a loop is stuck', async () => {
+  it('stops notifying the systemd watchdog while a loop is stuck', async () => {
     const vitals = new Vitals();
     vitals.watch('publishing', 0);
     const errors: string[] = [];

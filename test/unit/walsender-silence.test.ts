@@ -28,6 +28,7 @@ function silentAfter(lookAt: (ms: number) => ReplicationLook, until = 10_000): n
   return undefined;
 }
 
+/** A walsender is "silent" if its standby is still connected but has stopped replying. */
 describe('a silent walsender', () => {
   it('is found if its standby has not acknowledged WAL for two seconds', () => {
     assert.equal(
@@ -70,7 +71,7 @@ describe('a silent walsender', () => {
     assert.equal(silence.update(look(), 60_000).size, 0);
   });
 
-  it('counts as a new walsender after a restart', () => {
+  it('gets a fresh timeout after its standby reconnects', () => {
     assert.equal(
       silentAfter((ms) => look({ started: ms < 1_500 ? 'then' : 'later' })),
       3_500,

@@ -15,9 +15,9 @@ import {
 import { standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
 
-/** The options that influence the findings for a switchover. */
+/** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
-  /** Whether to continue although there are overridable findings. */
+  /** --force: findings with the weight `overridable` do not stop the switchover. */
   readonly force: boolean;
   readonly pauseExpiry: Milliseconds | 'never';
 }
@@ -65,7 +65,10 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
   ];
 }
 
-/** Reports the pauses and move requests that dead switchovers have left behind. `pgcm cleanup` removes both. */
+/**
+ * Reports what a dead `pgcm failover` has left behind: paused clients, and requests to pause them or to move the
+ * primary. `pgcm cleanup` removes all of this.
+ */
 export function leftovers(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   return [...leftoverPauses(facts, isLeftover), ...leftoverMoves(facts, isLeftover)];
 }

@@ -12,7 +12,7 @@ import { forbids, notice } from './finding.js';
 
 /**
  * Reports the values that etcd did not return. A switchover needs three of them: the route (the published address of
- * the primary), the list of proxies and the lock. The other values are optional.
+ * the primary), the list of proxies and the failover lock. The other values are optional.
  */
 export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   const needed = silentInEtcd(facts, ['route', 'proxies', 'lock']);
@@ -51,7 +51,8 @@ export function routeFindings(facts: Facts): readonly Finding[] {
 export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[] {
   const found = valueOf(lock);
   if (found === undefined || found.holder?.id === ownId) return [];
-  // A lock that does not name its holder comes from pgsql-cluster-manager, which uses a longer lease.
+  // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor), which uses a longer
+  // lease.
   const lease = found.holder === undefined ? '60s' : '10s';
   const wayOut = `wait until this failover ends; if it has died, its lock expires after ${lease}; to remove the lock now, run: pgcm cleanup`;
   return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
@@ -64,8 +65,8 @@ export function describeHolder({ holder, key }: FoundLock): string {
 }
 
 /**
- * Adds a notice if no report in the history shows how long clients waited. The notice shows the limit of the wait
- * instead (pause-expiry).
+ * pgcm estimates from earlier switchovers how long clients will wait. If there is no suitable switchover in the
+ * history, this function returns a notice with the upper limit (pause-expiry).
  */
 export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): readonly Finding[] {
   const listing = valueOf(facts.history);
@@ -106,8 +107,8 @@ export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPau
 }
 
 /**
- * Whether clients continued on the new primary, and no step before that had failed. Only the pause of such a switchover
- * shows how long clients have to wait.
+ * Whether this switchover ran without errors until clients continued on the new primary. The pause of a failed
+ * switchover is not typical, so it does not count for the estimate.
  */
 function showsPause({ pause, steps }: SwitchoverReport): boolean {
   const released = steps.findIndex(({ name }) => name === reportedSteps.release);

@@ -1,7 +1,10 @@
 import { oneLine } from '../../domain/one-line.js';
 import type { Finding } from '../../domain/switchover.js';
 
-/** @param subject the node, member or proxy; empty for the whole cluster */
+/**
+ * Creates a finding: a problem or notice that a check reports. `subject` is the node, member or proxy, or empty for the
+ * whole cluster. `wayOut` tells the administrator how to fix the problem.
+ */
 type Maker = (kind: string, subject: string, text: string, wayOut: string) => Finding;
 
 const maker =
@@ -19,7 +22,7 @@ export const notice = maker('notice');
 
 /**
  * The finding on one line. Line breaks are removed, because a part of the text may come from a client, for example an
- * SQL statement. Such a part must not imitate other lines of the output.
+ * SQL statement. With line breaks, a client could forge lines of pgcm's output.
  */
 export function describeFinding({ subject, text, wayOut }: Finding): string {
   const what = subject === '' ? text : `${subject}: ${text}`;

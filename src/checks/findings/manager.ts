@@ -12,7 +12,7 @@ import {
 } from '../observe.js';
 import { forbids } from './finding.js';
 
-/** What the cluster manager reports. */
+/** The problems that the cluster manager reports, such as a lost quorum, no primary, or two primaries. */
 export function managerFindings(facts: Facts): readonly Finding[] {
   return [
     ...quorum(facts),
@@ -56,8 +56,8 @@ function primary(facts: Facts): readonly Finding[] {
 }
 
 /**
- * The obstacles that the nodes report. If several nodes report the same obstacle, the list contains this obstacle only
- * once.
+ * Returns the states of the cluster manager that can hinder a switchover, such as maintenance mode. Merges the reports
+ * of all nodes, and removes duplicates.
  */
 export function obstaclesOf({ nodes }: Facts): readonly Obstacle[] {
   const all = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.obstacles ?? []);
@@ -80,8 +80,8 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Reports requests to move the primary that ended switchovers have left in the cluster manager. Such a request would
- * influence which member becomes the primary.
+ * A switchover asks the cluster manager to move the primary, and removes this request at its end. This function reports
+ * requests that were not removed, because they would influence which member becomes the primary.
  * @param isLeftover whether the switchover with this id should have removed its request
  */
 export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {

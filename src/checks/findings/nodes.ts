@@ -43,8 +43,7 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // Only a finding of the kind `unreachable` may disappear by itself: a supervise that restarts answers again within
-    // a second.
+    // `unreachable` tells the caller that a retry may help: a supervise that restarts answers again within a second.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];

@@ -107,9 +107,9 @@ function settings(
 }
 
 /**
- * Proxies that were registered earlier and are not registered now. On an application host, a switchover cannot pause
- * the clients of such a proxy. On a Postgres node, supervise pauses these clients, but nothing sends them to the new
- * primary.
+ * Reports proxies whose registration in etcd has disappeared, usually because they are down. On an application host, a
+ * switchover cannot pause the clients of such a proxy. On a Postgres node, supervise pauses these clients, but nothing
+ * sends them to the new primary.
  */
 export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
@@ -132,7 +132,7 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
 
 export function vanishedProxies({ proxies, seen }: Facts): readonly SeenProxy[] {
   const listing = valueOf(proxies);
-  // Without the list, it is not known which proxies are registered.
+  // etcd did not return the list of registered proxies, so pgcm cannot tell which are missing.
   if (listing === undefined) return [];
   const registered = new Set(listing.proxies.map(({ id }) => id));
   return (valueOf(seen) ?? []).filter(({ id }) => !registered.has(id));
@@ -157,7 +157,7 @@ function nodesWithoutProxy(facts: Facts): readonly {
 }
 
 /**
- * Pauses that a switchover has left in etcd and at the proxies.
+ * Reports a pause request in etcd, and proxies that are still paused, if their switchover has ended.
  * @param isLeftover whether the switchover with this id should have ended its pauses
  */
 export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {

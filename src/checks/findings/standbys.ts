@@ -8,7 +8,7 @@ import { forbids } from './finding.js';
 export interface TargetOptions {
   /** The member to move the primary to; undefined: any member that is safe. */
   readonly to: string | undefined;
-  /** Bytes. */
+  /** The largest replication lag that the new primary may have, in bytes. */
   readonly maxLag: number;
 }
 
@@ -20,7 +20,7 @@ interface Candidate {
   readonly problems: Problems;
 }
 
-/** Whether a standby can take over without the loss of an acknowledged commit. */
+/** Checks that a standby can take over without the loss of an acknowledged commit. */
 export function standbyFindings(facts: Facts, options: TargetOptions): readonly Finding[] {
   const primary = primaryNode(facts);
   const inspection = primary && valueOf(primary.inspection);
@@ -169,7 +169,10 @@ function asNode(name: string, primary: PostgresInspection | undefined, facts: Fa
     : [];
 }
 
-/** When the old primary stops, it waits for every walsender. A stale walsender delays the stop by up to a minute. */
+/**
+ * When the old primary stops, it waits for every walsender. A stale walsender, whose standby no longer answers, delays
+ * the stop by up to a minute.
+ */
 function staleSenders({ senders }: PostgresInspection): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {
     if (stale === undefined) return [];

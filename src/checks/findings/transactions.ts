@@ -20,7 +20,7 @@ export interface BlockerOptions {
  */
 const IDLE: Milliseconds = 1_000;
 
-/** Transactions on the primary that a pause has to wait for. */
+/** Reports long transactions on the primary. PgBouncer's PAUSE would have to wait until they end. */
 export function blockerFindings(facts: Facts, options: BlockerOptions): readonly Finding[] {
   const primary = primaryNode(facts);
   const postgres = (primary && valueOf(primary.inspection))?.postgres;

@@ -99,8 +99,8 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
 }
 
 /**
- * Shown instead of the pause if the proxy finds no primary. `held`: clients wait. `over`: clients no longer wait, and
- * get errors.
+ * What the column PAUSE shows while a proxy cannot reach a primary. `held`: clients wait. `over`: hold-timeout has
+ * expired, so clients get errors.
  */
 const heldText = { held: 'held: no primary', over: 'errors: no primary' } as const;
 

@@ -29,7 +29,7 @@ export interface ControlLoopOptions {
   readonly director?: Director | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string) => void;
-  /** Called in each iteration of the loop, and every second while a program copies or repairs data. */
+  /** Tells the watchdog that the loop is alive. Called in each iteration, and every second during a copy or rewind. */
   readonly onTurn: () => void;
   readonly log: Log;
 }
@@ -42,15 +42,15 @@ const CALM_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** A promotion that takes longer than this is reported. */
+/** A promotion that takes longer than this appears in this member's status report in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
-/** How often the loop signals that it is alive while a program copies or repairs data. */
+/** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
 const SIGN_OF_LIFE: Milliseconds = 1_000;
 
 /**
  * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
- * it out. The decision depends only on what the loop finds, so pgcm can be restarted at any time.
+ * it out. The decision depends only on the current state, so pgcm can be restarted at any time.
  */
 export class ControlLoop implements Service {
   readonly name = 'running PostgreSQL';
@@ -67,7 +67,7 @@ export class ControlLoop implements Service {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
   };
   #failures = 0;
-  /** Why this member postpones its work, and since when. */
+  /** The switchover or failover for which this member postpones its actions, and since when. See `#comesLater()`. */
   #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
 
   constructor(options: ControlLoopOptions) {
@@ -145,8 +145,8 @@ export class ControlLoop implements Service {
   }
 
   /**
-   * While clients wait for a new primary, a member that is not being promoted postpones its own work. CLIENTS_FIRST
-   * limits this delay.
+   * Whether to postpone this action. While clients wait for a new primary, all actions except `promote` are postponed,
+   * so that they do not slow down the promotion. The delay is at most CLIENTS_FIRST.
    */
   #comesLater(action: Action): boolean {
     const { shared, member } = this.#options;
@@ -155,7 +155,7 @@ export class ControlLoop implements Service {
     const successors = [...(record?.entitled.keys() ?? [])].filter(
       (name) => name !== member && shared.report(name)?.state === 'standby',
     );
-    // If this old primary started as a standby now, its clients would come back, and get errors for their writes.
+    // If this old primary started as a standby now, its clients would reconnect to it, and get errors for their writes.
     const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {
@@ -276,7 +276,7 @@ export class ControlLoop implements Service {
   }
 }
 
-/** @throws PgcmError `unavailable` if the member is not in the list */
+/** @throws PgcmError `unavailable` if the member is not in the member list in etcd */
 function upstreamOf(shared: SharedState, name: string): Upstream {
   const found = shared.upstream(name);
   if (found === undefined) throw new PgcmError('unavailable', `the address of ${name} is not known yet`);

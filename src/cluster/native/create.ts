@@ -19,9 +19,9 @@ export interface CreateOptions {
 type Data = Pick<Entitlement, 'system' | 'timeline'> & { readonly position: bigint };
 
 /**
- * Creates a cluster. If this member has no database, the function creates one. Then it writes the first record to etcd.
- * This record lists the members that may be promoted. From then on, `pgcm supervise` on this host runs PostgreSQL, and
- * other members copy the data.
+ * Creates a cluster. If this member has no database, the function creates one. Then it writes a record to etcd, which
+ * names the primary and the members that may be promoted. From then on, `pgcm supervise` on this host runs PostgreSQL,
+ * and other members copy the data.
  *
  * @throws PgcmError `refused` with the reason and what to do
  */
@@ -58,8 +58,8 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
 }
 
 /**
- * Refuses if another member has seen an earlier record in etcd. That member may have newer data, which a new cluster
- * would lose.
+ * Refuses if another member remembers a cluster whose record is no longer in etcd. That member may have newer data,
+ * which a new cluster would lose.
  */
 function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const others = coordination.reports.filter(({ name, record }) => name !== member && record > 0);
@@ -81,7 +81,7 @@ async function ownData(
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }
   switch (state.kind) {
-    // `server.create` accepts unfinished data only if an interrupted `create` has left it.
+    // `server.create()` refuses an incomplete data directory, unless an interrupted `pgcm create` has left it.
     case 'unfinished':
     case 'empty': {
       say(`creating a database in ${dataDirectory}`);

@@ -28,7 +28,7 @@ export interface View {
   readonly isConfirmed: boolean;
   /**
    * This member is a primary that has heard nothing from etcd for isolation-timeout. In addition, a standby that may be
-   * promoted does not stream from this member.
+   * promoted does not stream from this member. So that standby may already be the new primary.
    */
   readonly isCutOff: boolean;
   /** The state of the primary according to this member. `works`: it accepts writes on the timeline in the record. */
@@ -59,7 +59,7 @@ export interface View {
 export type Action = 'wait' | 'start' | 'stop' | 'copy' | 'repair' | 'follow' | 'promote';
 
 export interface Decision {
-  /** Identifies this row in programs and tests. */
+  /** The name of this row of the table `decisions`. */
   readonly name: string;
   /** The row applies if the view matches all these fields. A list matches any of its values. */
   readonly when: { readonly [K in keyof View]?: View[K] | readonly View[K][] };
@@ -67,7 +67,7 @@ export interface Decision {
   readonly why: string;
 }
 
-/** The first row that applies decides. docs/native.md shows this table, and test/model runs it. */
+/** pgcm takes the action of the first matching row. docs/native.md shows this table, and test/model checks it. */
 export const decisions = [
   {
     name: 'maintenance',

@@ -31,6 +31,6 @@ export interface Director {
    */
   onReport(local: LocalView, doing: string, problem: string | undefined): void;
 
-  /** Runs the control loop, and interrupts it to carry out orders. */
+  /** Runs the control loop, and interrupts it when the external cluster manager requests a start, stop or promotion. */
   run(parts: DirectedParts, signal: AbortSignal): Promise<void>;
 }

@@ -36,7 +36,8 @@ export class DiskCheck implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { hang, local, isPrimary, isMoving, onChange } = this.#options;
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
-      // During a switchover, the new primary might not receive this write. Then the old primary would need a rewind.
+      // Skip the check during a switchover. It writes WAL that the new primary might not receive. Then the old primary
+      // would need pg_rewind.
       if (isMoving()) continue;
       const hangs =
         (isPrimary() || this.#hangs) &&

@@ -3,7 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
 
-/** Where to look for signs of life of another host. */
+/** The host and TCP port to which pgcm connects, to check that this host is alive. */
 export interface Watched {
   readonly host: string;
   readonly port: number;
@@ -18,12 +18,12 @@ export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 /** The time between two attempts to connect. */
 const INTERVAL: Milliseconds = 100;
 
-/** If this process did not run for this long, it may have missed the answers of the other host. */
+/** If this process was frozen or overloaded for this long, it may have missed the answers of the other host. */
 const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. In the remaining time, pgcm can ask
- * the primary through etcd whether it is alive (see second-opinion.ts).
+ * A host counts as quiet after this fraction of silence-timeout without an answer. Before the full timeout expires,
+ * pgcm can ask the primary through etcd whether it is alive (see second-opinion.ts).
  */
 const QUIET = 0.4;
 

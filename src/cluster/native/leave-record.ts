@@ -1,13 +1,13 @@
 import { requireRecord, type EntitlementReading, type EntitlementStore } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 
-/** An attempt fails if another member writes the same etcd key at the same time. This is rare. */
+/** How often to try the write to etcd. It fails if another member changes the key at the same time, which is rare. */
 const ATTEMPTS = 20;
 
 /**
- * Removes this member from the record in etcd that lists the members that may be promoted. This must happen before a
- * rewind or a copy changes the data of this member. The record is written even if it does not name this member.
- * Otherwise a delayed write could still add this member.
+ * A record in etcd lists the members that may be promoted. This function removes this member from the list. Call it
+ * before pg_rewind or pg_basebackup changes the data. It writes the record even if this member is not listed, because a
+ * write that adds this member may still be on its way to etcd. The new revision makes that write fail.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(

@@ -68,8 +68,8 @@ const REPEAT: Milliseconds = 1_000;
 const TOGETHER: Milliseconds = 50;
 
 /**
- * Replaces TOGETHER during a switchover to another member. Clients are not delayed, because that member publishes its
- * promotion itself.
+ * During a switchover to another member, changes are collected for this longer time. This does not delay clients,
+ * because the new primary writes its own address to etcd.
  */
 const LATER: Milliseconds = 500;
 
@@ -99,7 +99,8 @@ export class Native implements ClusterManager {
     this.#options = options;
     const onChange = (): void => {
       this.#changed.set(this.#changed.value + 1);
-      // A standby may have asked through etcd whether this member is alive. The report answers (see SecondOpinion).
+      // A standby may have asked through etcd whether this member is alive. This member's status report in etcd carries
+      // the reply (see second-opinion.ts).
       reporter.publish();
       loop.wake();
     };
@@ -137,7 +138,7 @@ export class Native implements ClusterManager {
     });
     const promotion: PromotionOptions = {
       ...{ member, store: record, server, replication, strict: options.strict },
-      // If the host of the primary is silent, do not ask it, because this would only take time.
+      // Skip the primary if its host is unreachable, because waiting for its answer would delay the promotion.
       seen: (signal) => peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined),
       latest: () => shared.record,
       onPromoted: () => this.#onPromotion(),
@@ -213,7 +214,7 @@ export class Native implements ClusterManager {
   }
 
   hint(): void {
-    // Every change arrives at once, so there is nothing to poll.
+    // A hint changes how often a cluster manager is polled. This one uses etcd watches, and does not poll.
   }
 
   async inspect(signal: AbortSignal): Promise<ManagerInspection> {
@@ -240,7 +241,8 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Deletes the request, so that it cannot cause a promotion any more. Waits for a promotion that has already begun.
+   * Deletes the switchover request in etcd, so that it cannot cause a promotion any more. Waits for a promotion that
+   * has already begun.
    */
   async cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
     const { coordination, record } = this.#options;

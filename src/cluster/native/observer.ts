@@ -62,7 +62,7 @@ const CONNECT: Milliseconds = 500;
  */
 const MINUTE: Milliseconds = 60_000;
 
-/** Finds out everything that `decide` needs to know. */
+/** Collects the state of PostgreSQL, etcd and the primary. `decide()` chooses the next action from this state. */
 export class Observer {
   readonly #options: ObserverOptions;
   readonly stream: StreamCheck;
@@ -78,7 +78,10 @@ export class Observer {
    * is sure if all promotable standbys stream from it. A standby is sure if it streams from the primary.
    */
   isSure = true;
-  /** pg_rewind was refused. A new copy of the primary could destroy changes that exist only on this member. */
+  /**
+   * pg_rewind failed before it changed any data. A new copy of the primary could destroy changes that exist only on
+   * this member.
+   */
   hasOwnChanges = false;
   /** PostgreSQL answered the last query. */
   get acceptsQueries(): boolean {
@@ -95,7 +98,8 @@ export class Observer {
     const found = await this.#lookLocally(signal);
     const record = shared.trusted;
     const { local, role } = found;
-    // Read this only once, because a member's claim to the next promotion can expire while this method runs.
+    // `isClaimed`: a standby has reserved the next promotion. Read it only once, because the reservation can expire
+    // while this method runs.
     const { isClaimed } = shared;
     const primary = await this.#primary(record, local.state, isClaimed, signal);
     this.isSure =
@@ -176,7 +180,8 @@ export class Observer {
       return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
     }
     const lost = state.kind === 'empty' ? state.lost : undefined;
-    // If the lost data belonged to another cluster, an administrator has removed it on purpose.
+    // The data directory may have been emptied. If its data belonged to another cluster, assume that an administrator
+    // has removed it on purpose.
     return lost !== undefined && lost.systemIdentifier === this.#system
       ? { ...only('vanished'), advice: lost.advice }
       : only(state.kind);
@@ -242,17 +247,18 @@ export class Observer {
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
     if (report?.primaryOf === record.timeline) {
-      // If no program uses the port of the API, supervise has ended on that host. Then its last report may be outdated.
+      // If the API port refuses connections, `pgcm supervise` has ended on the primary's host. Its status report in
+      // etcd may then be outdated, so check the port of PostgreSQL.
       const isAlone = host.state === 'refuses' && listed !== undefined;
       return isAlone && !(await listens(listed.address, listed.port, CONNECT, signal)) ? 'lost' : 'works';
     }
     // A report from before the promotion says nothing about the new primary.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
-    // If only the network between the two hosts has failed, a connection from here proves nothing.
+    // Do not try PostgreSQL's port on an unreachable host. Perhaps only the network between the two hosts has failed.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (!(await listens(listed.address, listed.port, CONNECT, signal))) return 'lost';
-    // The kernel of that host still answers. But its programs count as frozen if pgcm there has no report in etcd, and
+    // The kernel of that host still answers. But the primary counts as frozen if it has no status report in etcd, and
     // this standby has not streamed for hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';

@@ -11,7 +11,10 @@ export interface PeersOptions {
   readonly members: () => readonly ListedMember[];
   /** Whether the member `name` has a status report in etcd. If not, its pgcm does not run, or cannot reach etcd. */
   readonly isRunning: (name: string) => boolean;
-  /** A record in etcd lists the members that may be promoted. Returns the newest version that this member has seen. */
+  /**
+   * A record in etcd lists the members that may be promoted. Returns the newest version of this record that this member
+   * has seen.
+   */
   readonly seen: () => SeenRecord | undefined;
   /** Asks another member for the newest record that it has seen. */
   readonly ask: (member: ListedMember, signal: AbortSignal) => Promise<SeenRecord | undefined>;
@@ -31,8 +34,8 @@ const ANSWER: Milliseconds = 1_000;
 const ANSWER_OF_DEAD: Milliseconds = 150;
 
 /**
- * Asks the other members which record they have seen. A promotion needs these answers while clients wait. So the
- * connections stay open.
+ * Asks the other members for the newest version of the record that they have seen. Before a promotion, their answers
+ * show whether etcd is outdated, for example after a restore. The connections stay open, so that the promotion is fast.
  */
 export class Peers implements Service {
   readonly name = 'staying connected to the other members';

@@ -52,7 +52,7 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  *
  * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
  * 2. Promote PostgreSQL to this timeline. A special value of synchronous_standby_names, the barrier, blocks commits.
- * 3. Confirm the promotion in the record. From now on, only this member may be promoted.
+ * 3. Confirm the promotion in the record. It then lists only this member as having every acknowledged commit.
  * 4. Remove the barrier.
  *
  * If the promotion cannot be confirmed, PostgreSQL is stopped. This loses no acknowledged commit, because all commits
@@ -88,7 +88,8 @@ export async function becomePrimary(
       );
     }
     const confirmedAt = monotonic();
-    // If this session has lost its lock, the service that manages synchronous replication removes the barrier later.
+    // A session that has ended no longer holds the advisory lock, and cannot remove the barrier. Then `pgcm supervise`
+    // removes it later, when it updates synchronous_standby_names.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -143,7 +144,7 @@ interface Claimed {
  * time. If this record is outdated, the attempt fails. Then the second attempt reads the record from etcd.
  *
  * If the primary was lost, the record is always read first. Perhaps etcd has lost its leader, too. In that case, etcd
- * answers a read as soon as it has a new leader, but it might never answer a write.
+ * answers a read as soon as it has a new leader, but a write that was sent during the election may get lost.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */

@@ -58,8 +58,9 @@ export class Reporter {
   }
 
   /**
-   * Notes how much WAL this member has when the primary stops answering. Later changes are ignored to avoid an endless
-   * cycle: each report wakes the control loop, which would then report a newer position.
+   * Notes how much WAL this member has when the primary stops answering. The standbys compare these positions to choose
+   * who is promoted. Later positions are ignored to avoid an endless cycle: each report wakes the control loop, which
+   * would then report a newer position.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

@@ -26,7 +26,10 @@ export class SecondOpinion {
     this.#options = options;
   }
 
-  /** The number of the last question. It stays in the report, so that a question costs only one write. 0: none yet. */
+  /**
+   * The number of this member's latest liveness check, or 0 if there was none. The number is never reset, which saves a
+   * write to etcd.
+   */
   get question(): number {
     const { isQuiet, reports } = this.#options;
     const wasOpen = this.#isOpen;
@@ -50,7 +53,7 @@ export class SecondOpinion {
     return !this.isAnswered && this.#isOpen;
   }
 
-  /** The newest question of the other members. A primary puts this number into its report. */
+  /** The number of the latest liveness check of any other member. The primary replies by copying it to its report. */
   get answer(): number {
     const { member, reports } = this.#options;
     return Math.max(0, ...reports().map(({ name, asks }) => (name === member ? 0 : asks)));

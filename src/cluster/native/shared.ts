@@ -19,9 +19,9 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
- * The record in etcd names the primary and the members that may be promoted. Before its promotion, a standby reserves a
- * timeline in the record. This is a "claim". After each failed claim, the next one is valid for twice as long, up to
- * this limit.
+ * The longest time for which a claim is valid. With a claim, a standby reserves the next timeline before its promotion.
+ * It writes the claim into the record in etcd, which also names the primary and the members that may be promoted. Each
+ * failed claim doubles the time for which the next one is valid.
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
@@ -31,14 +31,17 @@ const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
  */
 const ETCD_SILENT: Milliseconds = 5_000;
 
-/** While clients wait for a new primary, the other members postpone their own work, but not longer than this. */
+/** While clients wait for a new primary, the other members postpone restarts and repairs for at most this long. */
 export const CLIENTS_FIRST: Milliseconds = 2_000;
 
 export interface SharedStateOptions {
   readonly member: string;
   readonly record: Pick<EntitlementStore, 'follow'>;
   readonly coordination: Pick<CoordinationStore, 'follow'>;
-  /** Stores the newest record that this member has seen. The file is outside the data directory. */
+  /**
+   * Stores the newest record that this member has seen. pgcm uses it to notice that etcd was restored from a backup.
+   * The file is outside the data directory.
+   */
   readonly memory: {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
     write(seen: SeenRecord): Promise<void>;
@@ -212,7 +215,7 @@ export class SharedState {
     const { system, counter, highest: timeline } = record;
     if (counter === this.#seen?.counter && timeline === this.#seen.timeline) return;
     this.#seen = { system, timeline, counter };
-    // `remembered` reports the error.
+    // The error is not lost: the getter `remembered` tries again, and throws if that fails.
     this.#store().catch(() => undefined);
   }
 

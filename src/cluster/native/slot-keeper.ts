@@ -32,7 +32,7 @@ export class SlotKeeper {
     this.#options = options;
   }
 
-  /** Begins to update the slots, if it is time. */
+  /** Starts an update of the slots if one is due, or if the list of members has changed. */
   keep(): void {
     const { shared, member } = this.#options;
     const record = shared.trusted;

@@ -18,7 +18,10 @@ export interface StreamCheckOptions {
 const STREAMS_SOON: Milliseconds = 1_000;
 const COMPARE_EVERY: Milliseconds = 3_000;
 
-/** Checks whether this standby streams from the current primary. If not, compares the data of the two members. */
+/**
+ * Checks whether this standby streams from the current primary. If not, checks whether it needs pg_rewind or a new
+ * copy, by comparing it with the primary.
+ */
 export class StreamCheck {
   readonly #options: StreamCheckOptions;
   /** The primary in the current configuration of this standby. Undefined: not known since pgcm was started. */
@@ -52,7 +55,7 @@ export class StreamCheck {
     return result?.kind === 'unknown' ? result.why : undefined;
   }
 
-  /** Call this when PostgreSQL does not run. After its next start, it may need some time again until it streams. */
+  /** Call this when PostgreSQL does not run. After its next start, it gets a new grace period (STREAMS_SOON). */
   forget(): void {
     this.#silentSince = undefined;
   }

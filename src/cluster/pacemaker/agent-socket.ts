@@ -8,7 +8,7 @@ export interface Order {
   readonly node: string;
   /** The name of the resource, without the number of the instance. */
   readonly resource: string;
-  /** Pacemaker does not know yet whether PostgreSQL runs here. */
+  /** True for a probe: Pacemaker does not know yet whether PostgreSQL runs here. */
   readonly isProbe: boolean;
   /** The number of nodes for this resource in the configuration of Pacemaker (clone-max). */
   readonly instances: number;
@@ -30,8 +30,8 @@ const LONGEST = 100_000;
  * environment variables of the agent as NAME=VALUE. An empty line ends the request. The first line of the answer is the
  * exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
- * If pgcm stops during an action, it sends no answer. Then the agent tries again, or checks or stops PostgreSQL without
- * pgcm. Answering with an error would be worse, because Pacemaker fences the node after a failed stop.
+ * If pgcm stops during an action, it sends no answer. The agent then either retries, or performs the action (monitor or
+ * stop) itself. Answering with an error would be worse, because Pacemaker fences the node after a failed stop.
  */
 export function serveAgent(
   socket: Socket,

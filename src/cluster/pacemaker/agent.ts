@@ -24,7 +24,7 @@ export class Agent {
     this.#clone = clone;
   }
 
-  /** Both supported agents have the parameter pgdata. */
+  /** Reads the resource parameter pgdata, which both ocf:heartbeat:pgsql and pgcm's own agent have. */
   async dataDirectory(mon: CrmMon, signal: AbortSignal): Promise<string | undefined> {
     const path = await this.#parameter(mon, 'pgdata', signal);
     return path !== undefined && isAbsolute(path) ? path : undefined;
@@ -88,7 +88,7 @@ export class Agent {
     return ['--cleanup', '--resource', this.#clone, '--node', node];
   }
 
-  /** crm_resource knows parameters only under the name of the primitive, not of the clone. */
+  /** Reads a resource parameter. crm_resource needs the name of the resource inside the clone (the primitive). */
   async #parameter(mon: CrmMon, name: string, signal: AbortSignal): Promise<string | undefined> {
     const instance = postgresOf(mon);
     if (instance === undefined) return undefined;

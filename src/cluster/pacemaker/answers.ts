@@ -20,7 +20,7 @@ export interface Report extends LocalView {
 
 /**
  * The answer to a monitor action, which asks for the state of PostgreSQL.
- * @param comesBack PostgreSQL is down, and pgcm may start it without asking Pacemaker
+ * @param comesBack pgcm will start the stopped PostgreSQL itself, so Pacemaker is not told that it is down
  */
 export function answerOf(
   { state, timeline, problem }: Report,

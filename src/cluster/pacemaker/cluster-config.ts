@@ -34,7 +34,7 @@ export async function renderClusterConfig(config: ClusterConfig, signal: AbortSi
   });
   return render({
     Clone: clone,
-    // The clone and the primitive need different names.
+    // The clone and the resource inside it (the primitive) need different names.
     Primitive: clone === 'pgsql' ? 'pgsql-member' : 'pgsql',
     MemberCount: String(config['cluster-members'].length),
     Parameters: parameters.map(({ name, value }) => ({ Name: name, Value: value })),

@@ -39,7 +39,8 @@ const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } =
 };
 
 /**
- * The delay before an extra poll that no client is waiting for. It lets the proxies switch to the new primary first.
+ * If the last result is outdated, pgcm polls again after this delay. The delay lets the proxies switch to the new
+ * primary first.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 
@@ -115,8 +116,8 @@ export class ClusterPoller {
   }
 
   /**
-   * Waits until the next poll is due, or until a hint requests a poll. A hint during the last poll ends the wait at
-   * once.
+   * Waits until the next poll is due, or until `hint()` requests a poll. Returns at once if such a request came during
+   * the last poll.
    */
   async #pause(ms: Milliseconds, signal: AbortSignal): Promise<void> {
     const due = monotonic() + ms;

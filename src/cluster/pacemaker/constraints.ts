@@ -4,8 +4,8 @@ import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 
 /**
- * One effect of a location constraint. This effect comes from the attributes of the constraint, or from one of its
- * rules.
+ * A score that a location constraint of Pacemaker gives to a node. The score is set in the constraint itself, or in one
+ * of its rules.
  */
 export interface Preference {
   /** `INFINITY`, `-INFINITY` or a number. `?`: the score is the value of a node attribute. */
@@ -129,7 +129,7 @@ function toPreference(of: Rule, role: string | undefined): Preference {
     score: of['@score'] ?? (of['@score-attribute'] === undefined ? 'INFINITY' : '?'),
     role: of['@role'] ?? role,
     node: all ? node?.['@value'] : undefined,
-    // With `or`, another condition may keep the rule in effect after this end.
+    // With `or`, another condition may keep the rule in effect after its end date.
     end: all && ends.length > 0 ? Math.min(...ends) : undefined,
   };
 }

@@ -41,13 +41,16 @@ export interface Situation {
   readonly difference: string;
   /** pg_rewind cannot remove this difference. */
   readonly needsCopy: boolean;
-  /** pg_rewind was refused. A new copy of the primary could destroy changes that exist only on this member. */
+  /**
+   * pg_rewind failed before it changed any data. A new copy of the primary could destroy changes that exist only on
+   * this member.
+   */
   readonly hasOwnChanges: boolean;
 }
 
 /**
- * Decides what pgcm does while it has no order from Pacemaker. After an interrupted copy, pgcm always copies the data
- * again. The parameters `rewind` and `rebuild` say which other repairs are allowed.
+ * Decides what pgcm does with PostgreSQL between the actions that Pacemaker requests. After an interrupted copy, pgcm
+ * always copies the data again. The parameters `rewind` and `rebuild` say which other repairs are allowed.
  */
 export function decideUnderPacemaker(situation: Situation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;

@@ -16,8 +16,8 @@ export interface FirstRecordOptions {
  * In a new cluster, etcd has no record of who may be promoted. When all members answer, the member with the most WAL
  * creates the record. If several members have the same WAL, the member whose name comes first creates the record.
  *
- * If the last primary were missing in the list of members on this host, its newest commits would be lost. So the
- * number of members in the list must equal the resource's clone-max, which is the same on all nodes.
+ * If cluster-members on this host omitted the last primary, a member with less WAL could win, and commits would be
+ * lost. To detect an incomplete list, pgcm compares its length with clone-max, which is the same on all nodes.
  * @returns why there is no record yet. Undefined: another member creates it, or it was created
  */
 export async function createFirstRecord(

@@ -6,7 +6,7 @@ import { sleep } from '../../util/deadline.js';
 import { parseConstraints, type LocationConstraint } from './constraints.js';
 import type { PacemakerTools } from './tools.js';
 
-/** The id of each constraint is this prefix and the id of the switchover. */
+/** pgcm moves the primary with a location constraint. Its id is this prefix, followed by the id of the switchover. */
 const PREFIX = 'pgcm-move-';
 
 /**
@@ -16,9 +16,7 @@ const PREFIX = 'pgcm-move-';
  */
 const LIFETIME: Milliseconds = 10 * 60_000;
 
-/**
- * Each node learns separately that a constraint was deleted. So this node may still see the constraint for this long.
- */
+/** A deletion takes time to reach all nodes. pgcm waits this long for a deleted constraint to disappear here. */
 const GONE_WITHIN: Milliseconds = 1_000;
 const LOOK_AGAIN: Milliseconds = 50;
 

@@ -10,11 +10,14 @@ export interface Situation {
   readonly constraints: readonly LocationConstraint[];
   /** The id of the promotable clone. */
   readonly resource: string;
-  /** The state of the designated controller: `S_IDLE` when it has nothing to do. */
+  /**
+   * The state of the designated controller (the node that makes Pacemaker's decisions): `S_IDLE` when it has nothing to
+   * do.
+   */
   readonly controller: string;
   /**
-   * The agent uses this file to keep a demoted primary down. Undefined: the agent has no such file, or no action has
-   * failed.
+   * While this file exists, the resource agent refuses to start a demoted primary. Undefined: the agent has no such
+   * file, or no action has failed.
    */
   readonly lockFile: string | undefined;
   /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
@@ -34,8 +37,8 @@ export function obstaclesOf(situation: Situation): readonly Obstacle[] {
 }
 
 /**
- * PAF does not tell Pacemaker which standby is synchronous. Also, PAF cancels a promotion when the move constraint is
- * removed.
+ * pgcm does not support the resource agent of PAF (PostgreSQL Automatic Failover). PAF does not tell Pacemaker which
+ * standby is synchronous. It also cancels a promotion when pgcm removes the constraint that moves the primary.
  */
 function* unsupportedAgent({ mon }: Situation): Generator<Obstacle> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));
@@ -199,9 +202,9 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
 }
 
 /**
- * Whether this preference is a ban that matters. A ban from a node that does not run PostgreSQL, such as an arbiter, is
- * no obstacle. A ban of the role Promoted is always an obstacle. The same is true for a ban that an administrator made
- * with crm_resource (`cli-ban-*`).
+ * Whether this is a ban (score -INFINITY) that could affect a switchover. A ban from a node that does not run
+ * PostgreSQL, such as an arbiter, is no obstacle. A ban of the role Promoted is always an obstacle. The same is true
+ * for a ban that an administrator made with crm_resource (`cli-ban-*`).
  */
 function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situation): boolean {
   if (!isInfinite(preference.score, '-')) return false;

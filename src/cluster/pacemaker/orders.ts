@@ -20,13 +20,13 @@ import { primaryScore, rate, type Scores } from './scores.js';
 const REPLAY: Milliseconds = 3_000;
 const LOOK_AGAIN: Milliseconds = 20;
 
-/** The time limit of a start action. While a start action runs, Pacemaker promotes no member. */
+/** pgcm ends Pacemaker's start action after this time, because Pacemaker promotes no member while it runs. */
 const STARTS_WITHIN: Milliseconds = 20_000;
 
 /** After a failed promotion, Pacemaker has this time to promote another member. */
 const OTHERS_FIRST: Milliseconds = 5_000;
 
-/** A standby that does not stream is reported after this time. */
+/** pgcm tells Pacemaker that a standby is disconnected only after it has not streamed for this time. */
 const STREAMS_SOON: Milliseconds = 10_000;
 
 /** How often to try to create the first record in etcd. The record lists the members that may be promoted. */
@@ -45,9 +45,9 @@ export interface OrdersOptions {
 }
 
 /**
- * Carries out the orders of Pacemaker, which the resource agent passes on. Pacemaker decides when PostgreSQL runs on
- * this node, and which member is promoted. Between two orders, the control loop of the native cluster manager runs. For
- * example, it rewinds an old primary.
+ * Carries out the orders of Pacemaker (start, stop, promote, demote, monitor), which the resource agent passes on.
+ * Pacemaker decides when PostgreSQL runs on this node, and which member is promoted. Between two orders, pgcm's control
+ * loop (native/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
  */
 export class Orders implements Director {
   readonly #options: OrdersOptions;
@@ -105,13 +105,13 @@ export class Orders implements Director {
 
   /**
    * Sends the promotion score and the state of this member to Pacemaker. Each change makes Pacemaker's scheduler run,
-   * which takes time while clients wait. So most changes are only sent during a monitor action.
+   * which can delay a promotion. So most changes are only sent during a monitor action.
    */
   #rate(local: LocalView): void {
     const { member, scores } = this.#options;
     const { shared } = this.#parts ?? {};
     if (local.streams) this.#streamedAt = monotonic();
-    // When the primary is replaced, all standbys lose their connection for a moment.
+    // Ignore short gaps: when the primary is replaced, all standbys lose their connection for a moment.
     const streams = local.state === 'standby' && monotonic() - this.#streamedAt < STREAMS_SOON;
     // Until etcd has answered, pgcm does not know who may be promoted.
     if (shared?.record === undefined || !local.isKnown || monotonic() < this.#refusedUntil) return;
@@ -154,11 +154,11 @@ export class Orders implements Director {
     }
   }
 
-  /** Interrupts the control loop, because only one operation on PostgreSQL may run at a time. */
+  /** Stops the control loop while `work` runs, because only one operation on PostgreSQL may run at a time. */
   #instead(work: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#waiting.push(() => {
-        // The last report is from before this work, so the next monitor action has to wait for a new one.
+        // `work` may have changed the state of PostgreSQL. So the next monitor action must wait for a new check.
         const forget = (): void => {
           this.#isPromotable = false;
           this.#found.set(undefined);
@@ -202,7 +202,8 @@ export class Orders implements Director {
         const why = whyUnfit(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
-      // After a restart, Pacemaker begins with a probe. It has lost the scores, so pgcm has to send them again.
+      // A probe is Pacemaker's first monitor action after a restart. Pacemaker has then lost the promotion scores, so
+      // pgcm has to send them again.
       if (order.isProbe) scores.forget();
       return await this.#carryOut(order, signal);
     } catch (error) {
@@ -300,11 +301,11 @@ export class Orders implements Director {
           { ...promoted },
           `this member is the primary of timeline ${promoted.timeline}`,
         );
-        // Clients do not wait for this, because supervise has already published the new primary.
+        // Sending the score does not delay clients, because the address of the new primary is already in etcd.
         await scores.set(primaryScore(promoted.timeline));
       });
     } catch (error) {
-      // With its old score, Pacemaker would try to promote this member again, instead of another one.
+      // Keep this member's score at -INFINITY for a while. Otherwise Pacemaker would try to promote it again.
       this.#refusedUntil = monotonic() + OTHERS_FIRST;
       // Send the score even if pgcm has sent the same value before, because somebody else may have changed it.
       scores.forget();

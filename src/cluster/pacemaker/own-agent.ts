@@ -24,7 +24,8 @@ export interface OwnAgentParts extends NativeOptions {
 }
 
 /**
- * With pgcm's own resource agent, the native cluster manager runs PostgreSQL, and Pacemaker gives the orders.
+ * Sets pgcm up for the resource agent ocf:pgcm:postgresql. Pacemaker decides when to start, stop or promote PostgreSQL.
+ * pgcm carries this out with the same code as for cluster-manager = "native".
  * @throws PgcmError `usage` if cluster-members does not contain this member
  */
 export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentParts): Native {

@@ -25,7 +25,7 @@ import { IDLE, PacemakerTools, settledState } from './tools.js';
 export interface PacemakerConfig {
   /** The id of the promotable clone that manages PostgreSQL. */
   readonly 'pacemaker-resource': string;
-  /** The timeout for one program that only reads. */
+  /** The timeout for one read-only command, such as crm_mon. */
   readonly 'pacemaker-get-timeout': Milliseconds;
   /** This option is set only for commands that poll Pacemaker. */
   readonly 'pacemaker-poll-interval'?: Milliseconds;
@@ -35,14 +35,11 @@ export interface PacemakerConfig {
 
 const POLL_INTERVAL: Milliseconds = 1_000;
 
-/**
- * How long Pacemaker may take to accept a change. The command that requests the change has its own deadline
- * (pacemaker-timeout).
- */
+/** How long Pacemaker may take to accept a change. `pgcm failover` also has its own deadline (pacemaker-timeout). */
 const CHANGE_TIMEOUT: Milliseconds = 20_000;
 
 /**
- * pgcm reports a busy controller only if the controller stays busy for this long. After the agent has set an attribute,
+ * pgcm reports Pacemaker as busy only if its controller stays busy for this long. After the agent has set an attribute,
  * the controller is busy for some milliseconds. A move keeps the controller busy for seconds.
  */
 const BUSY_FOR_A_MOMENT: Milliseconds = 700;
@@ -53,8 +50,8 @@ const LOOK_AGAIN: Milliseconds = 200;
 const SETTLED_WITHIN: Milliseconds = 20_000;
 
 /**
- * Talks to Pacemaker through its command line tools. These tools read the CIB of this host. So pgcm gets a view of the
- * cluster without asking another node.
+ * Talks to Pacemaker through its command line tools. These tools read this host's copy of the CIB (Pacemaker's
+ * configuration and status). So pgcm gets a view of the cluster without asking another node.
  */
 export class Pacemaker implements ClusterManager {
   readonly name = 'pacemaker';
@@ -126,7 +123,10 @@ export class Pacemaker implements ClusterManager {
     return readCrmMon(await this.#tools.get('crm_mon', ['-1', '--output-as=xml'], signal), this.#resource);
   }
 
-  /** corosync-cfgtool -a prints the addresses of a node, separated by blanks. The first address belongs to link 0. */
+  /**
+   * corosync-cfgtool -a prints the addresses of a node, separated by blanks. The first address belongs to Corosync's
+   * link 0, and pgcm uses this one.
+   */
   async #readAddress(member: string, signal: AbortSignal): Promise<Address> {
     const id = this.#nodeIds.get(member) ?? '';
     const stdout = await this.#tools.get('corosync-cfgtool', ['-a', id], signal);
@@ -173,9 +173,10 @@ export class Pacemaker implements ClusterManager {
   }
 
   /**
-   * The agent ocf:heartbeat:pgsql keeps a demoted primary down. Some time after the new primary was promoted, a
-   * periodic check finds that the old primary is down, and Pacemaker records a failure. A clean-up before this check
-   * would have no effect. So `rejoin` waits until Pacemaker shows that the old primary is down.
+   * The agent ocf:heartbeat:pgsql refuses to start a demoted primary until its lock file is removed. Some time after
+   * the new primary was promoted, a periodic check finds that the old primary is down, and Pacemaker records a failure.
+   * Running `crm_resource --cleanup` before this check would have no effect. So `rejoin` waits until Pacemaker shows
+   * that the old primary is down.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);
@@ -191,8 +192,8 @@ export class Pacemaker implements ClusterManager {
         );
       }
       if (role === 'stopped' || failed || monotonic() >= limit) return this.#agent.rejoin(mon, node, signal);
-      // Pacemaker shows a standby. Perhaps PostgreSQL really is a standby. Otherwise the next periodic check finds that
-      // PostgreSQL is down.
+      // Pacemaker shows a standby. If there is no lock file, nothing needs to be done. With a lock file, PostgreSQL is
+      // in fact down, so wait until Pacemaker notices that.
       if (!(await this.#agent.keepsDown(mon, signal))) return;
       await sleep(LOOK_AGAIN, signal);
     }

@@ -20,8 +20,8 @@ export interface Settings {
 }
 
 /**
- * The parameters of the resource that have become options of pgcm. An old configuration of Pacemaker may still contain
- * them. This is allowed as long as they have the same values as the options.
+ * Maps parameters of the Pacemaker resource to the pgcm options that have replaced them. An old configuration of
+ * Pacemaker may still contain these parameters. This is allowed as long as they have the same values as the options.
  */
 const options: Readonly<Record<string, keyof Settings>> = {
   pgdata: 'postgres-data-dir',

@@ -37,7 +37,7 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
   switch (local.state) {
     case 'primary': {
       const isConfirmed = record?.primary === member && record.timeline === local.timeline;
-      // Without a record, no other member can be promoted. So the primary continues.
+      // If etcd has no usable record, no other member can be promoted. So the primary keeps its score.
       const score = isConfirmed ? primaryScore(local.timeline) : record && '-INFINITY';
       return { score, state: 'running', dataStatus: 'LATEST' };
     }
@@ -77,7 +77,10 @@ interface Sent {
   readonly done: Promise<void>;
 }
 
-/** Sends ratings to Pacemaker. Each change makes Pacemaker's scheduler run, so only changes are sent. */
+/**
+ * Sends this member's promotion score and state to Pacemaker, as node attributes. Each change makes Pacemaker's
+ * scheduler run, so only changes are sent.
+ */
 export class Scores {
   readonly #log: Log;
   readonly #problems = new LogOnce();

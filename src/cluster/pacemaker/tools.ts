@@ -5,7 +5,7 @@ import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
 import { exec, execOk, type ExecResult } from '../../util/exec.js';
 
-/** The state of a controller that has nothing to do. */
+/** The state of Pacemaker's controller when it has nothing to do. */
 export const IDLE = 'S_IDLE';
 
 const CHECK_INTERVAL: Milliseconds = 100;
@@ -15,7 +15,7 @@ const NO_SUCH = 105;
 const EXISTS = 108;
 
 export interface ToolOptions {
-  /** The timeout for a program that only reads (pacemaker-get-timeout). */
+  /** The timeout for a read-only command such as crm_mon (pacemaker-get-timeout). */
   readonly getTimeout: Milliseconds;
   /** How long Pacemaker may take to accept a change. */
   readonly changeTimeout: Milliseconds;
@@ -29,7 +29,7 @@ export class PacemakerTools {
     this.#options = options;
   }
 
-  /** The output of a program that only reads. */
+  /** Runs a read-only command, and returns its output. */
   async get(file: string, args: readonly string[], signal: AbortSignal): Promise<string> {
     const { stdout } = await execOk(file, args, { signal, timeout: this.#options.getTimeout });
     return stdout;
@@ -39,7 +39,7 @@ export class PacemakerTools {
     await execOk(file, args, { signal, timeout: this.#options.changeTimeout });
   }
 
-  /** Adds a constraint to the CIB. An existing constraint with the same id is not changed. */
+  /** Adds a constraint to Pacemaker's configuration. An existing constraint with the same id is not changed. */
   async addConstraint(xml: string, signal: AbortSignal): Promise<'added' | 'exists'> {
     const args = ['--create', '--scope', 'constraints', '--xml-text', xml];
     const result = await exec('cibadmin', args, { signal, timeout: this.#options.changeTimeout });
@@ -68,8 +68,9 @@ function failed(what: string, { status, stdout, stderr }: ExecResult): PgcmError
 }
 
 /**
- * The state of the designated controller (`S_IDLE`, `S_TRANSITION_ENGINE`, ...). Waits until the controller is idle,
- * but not longer than `within`. Changed attributes and periodic checks keep the controller busy for some milliseconds.
+ * Returns the state of the designated controller, which makes Pacemaker's decisions. An example is `S_IDLE`. Waits
+ * until the controller is idle, but not longer than `within`. Changed attributes and periodic checks keep the
+ * controller busy for some milliseconds.
  * @param name the node of the designated controller. This node must exist. Otherwise crmadmin would wait for an answer
  * until the timeout.
  */

@@ -14,7 +14,7 @@ const count = z.number().int().min(0);
 const memberStatus = z.object({
   /** running, starting, stopping, stopped, crashed, ... */
   state: text,
-  /** `master` before version 4. */
+  /** The role of the primary is `primary` in Patroni 4, and `master` in earlier versions. */
   role: text,
   timeline: count.optional(),
   database_system_identifier: z

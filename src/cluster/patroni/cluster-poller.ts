@@ -17,8 +17,8 @@ export interface ClusterPollerOptions {
 const LIST_INTERVAL = { calm: 5_000, lost: 1_000 } as const;
 
 /**
- * While the primary moves, pgcm asks a member once per `interval`, for the time `span` at most. To answer, the member
- * runs a query. Many queries could slow down the promotion.
+ * During a switchover, pgcm polls every `interval` ms, for at most `span` ms. Each poll makes Patroni run a query, so
+ * faster polling could slow down the promotion.
  */
 const MOVING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 40,
@@ -26,7 +26,7 @@ const MOVING: { readonly interval: Milliseconds; readonly span: Milliseconds } =
 };
 
 /**
- * After the primary was lost, pgcm asks each member once per `interval`, for the time `span` at most. With the default
+ * After the primary was lost, pgcm polls each member every `interval` ms, for at most `span` ms. With the default
  * settings, Patroni may need 45 s to replace the primary.
  */
 const LOST: { readonly interval: Milliseconds; readonly span: Milliseconds } = {

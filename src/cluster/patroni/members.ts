@@ -12,7 +12,7 @@ import { parseCluster, parseMemberStatus, parseSettings, type Cluster, type Sett
 import type { Rest } from './rest.js';
 import { isPrimary, statusOf, topologyOf, whyLeaderIsSilent, type News } from './view.js';
 
-/** If the first member has not answered within this time, the other members are asked, too. */
+/** pgcm asks Patroni's leader first. If it has not answered within this time, pgcm also asks the other members. */
 const HEAD_START: Milliseconds = 500;
 
 const LOOKUP_TIMEOUT: Milliseconds = 2_000;
@@ -35,10 +35,7 @@ type Listed = Cluster['members'][number];
 /** Asks the members of Patroni, and remembers what they said. */
 export class Members {
   readonly #rest: Rest;
-  /**
-   * patroni-urls. These addresses are needed until a member has sent the list of members. They are needed again if all
-   * listed members are gone.
-   */
+  /** The option patroni-urls. pgcm uses these URLs to discover the members, and as a fallback if none answers. */
   readonly #urls: readonly string[];
   /**
    * Sends only one request at a time to each member. To answer a request, Patroni 3 uses a connection to PostgreSQL
@@ -90,8 +87,8 @@ export class Members {
   async list(signal: AbortSignal): Promise<void> {
     const [cluster, settings] = await Promise.all([
       this.#askAny('/cluster', parseCluster, signal),
-      // Patroni does not send the settings while it has no connection to its own store. Then the last known settings
-      // stay.
+      // Patroni does not send the settings while it has no connection to its DCS (such as etcd). Then pgcm keeps the
+      // last known settings.
       this.#askAny('/config', parseSettings, signal).catch(() => this.settings),
     ]);
     this.#known = { cluster, settings };
@@ -168,7 +165,7 @@ export class Members {
     signal: AbortSignal,
   ): Promise<Pick<News & { kind: 'answered' }, 'leads' | 'status'>> {
     const url = this.urlOf(member);
-    // Unlike /patroni, this page does not wait for a broken connection to PostgreSQL.
+    // Use /primary, because /patroni can hang if Patroni's connection to PostgreSQL is broken.
     const { status, body } = await this.#rest.get(`${url}/primary`, signal);
     return { leads: status === 200, status: parseMemberStatus(body, `${url}/primary`) };
   }
@@ -285,8 +282,8 @@ function addressOf(member: string, host: string): Address | PgcmError {
 }
 
 /**
- * Finds the IP address of a host name. On the host of a member, the member's name often has the address 127.0.1.1.
- * Clients must never get this address. If there are several addresses, every supervise chooses the same address.
+ * Finds the IP address of a host name. Skips loopback addresses, which clients cannot use: Debian maps a host's own
+ * name to 127.0.1.1. The other addresses are sorted, so that every `pgcm supervise` chooses the same one.
  */
 async function resolve(host: string, signal: AbortSignal): Promise<Address> {
   const found = await runWithDeadline(`looking up ${host}`, LOOKUP_TIMEOUT, signal, () =>

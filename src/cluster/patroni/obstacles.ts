@@ -7,9 +7,9 @@ import { isOn, isSynchronous } from './view.js';
 export interface Situation {
   readonly cluster: Cluster;
   readonly settings: Settings;
-  /** The member that receives requests for a switchover, and its answer to an empty request. */
+  /** The result of the access check: pgcm sent an empty POST /switchover to `member`, and got `answer`. */
   readonly access: { readonly member: string; readonly answer: Answer } | undefined;
-  /** The host of this supervise. */
+  /** The host on which this `pgcm supervise` runs. */
   readonly host: string;
 }
 
@@ -50,7 +50,10 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
   }
 }
 
-/** pgcm requests only scheduled switchovers. While Patroni is paused, it accepts no scheduled switchover. */
+/**
+ * pgcm always uses Patroni's scheduled switchover, with a start time a moment ahead. After `patronictl pause`, Patroni
+ * refuses scheduled switchovers.
+ */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;
   yield {

@@ -48,7 +48,7 @@ interface Shared {
 
 /**
  * Talks to Patroni through its REST API. pgcm reads the state of the cluster, and requests switchovers. pgcm never
- * writes to the keys of Patroni.
+ * writes to Patroni's own keys in its DCS (such as etcd).
  */
 export class Patroni implements ClusterManager {
   readonly name = 'patroni';

@@ -15,7 +15,10 @@ export interface SwitchoverParts {
   readonly onMove: (members: readonly string[]) => void;
 }
 
-/** How long the target may take to receive and replay what the primary has written. Clients wait during this time. */
+/**
+ * How long the future primary (the target) may take to receive and replay what the primary has written. Clients wait
+ * during this time.
+ */
 const CATCH_UP: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 20;
 
@@ -31,7 +34,7 @@ const DECISION: Milliseconds = 15_000;
 /** The first attempt schedules the switchover this far in the future. Patroni refuses times in the past. */
 const SOON: Milliseconds = 50;
 
-/** After a request was written, Patroni's store may need this long to show it. */
+/** A switchover that Patroni has accepted may take this long to appear in GET /cluster. */
 const SHOWN: Milliseconds = 1_000;
 
 /** If a switchover is scheduled for more than a minute from now, an administrator has requested it, not pgcm. */
@@ -39,7 +42,7 @@ const A_MINUTE: Milliseconds = 60_000;
 
 /**
  * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds in the future,
- * because Patroni stores a scheduled request and shows it to everybody. So no `pgcm supervise` has to remember the
+ * because Patroni stores a scheduled request and shows it in GET /cluster. So no `pgcm supervise` has to remember the
  * request. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the
  * switchover.
  */
@@ -109,8 +112,9 @@ export class Switchovers {
    * Sends the request to the leader itself. After a request to another member, the leader would not act immediately.
    *
    * The leader refuses a time that is in the past according to its own clock. The leader reports its clock only in
-   * whole seconds. So pgcm estimates the leader's time: it takes the time of this host, and limits it to the second
-   * that the leader has reported. If the leader refuses the time, the next attempt uses a later time.
+   * whole seconds. So pgcm estimates the leader's time. It uses the local time if that falls within the reported
+   * second. Otherwise it uses the start or the end of that second, whichever is nearer. If the leader refuses the time,
+   * the next attempt uses a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -159,9 +163,9 @@ export class Switchovers {
   /**
    * Waits until the cluster has a primary and no switchover is pending.
    *
-   * pgcm never deletes a request. Patroni would allow the deletion even if Patroni is already about to stop the
-   * primary. Then nothing would warn pgcm of the stop. So this call waits until Patroni has decided, which does not
-   * take long.
+   * pgcm never deletes a scheduled switchover. Patroni accepts the deletion even if it is already about to stop the
+   * primary. The switchover would then look cancelled, but the primary would still stop. So this call waits until
+   * Patroni has decided, which does not take long.
    * @throws PgcmError `conflict` if Patroni has not decided in time
    */
   async untilDecided(signal: AbortSignal): Promise<void> {
@@ -184,8 +188,8 @@ export class Switchovers {
   }
 
   /**
-   * Whether this primary may stop at any moment. pgcm asks the primary itself, because the primary is the first member
-   * that shows a new request.
+   * Whether a scheduled switchover away from this primary is due within a minute. pgcm asks the primary itself, because
+   * the primary is the first member that shows a new request.
    */
   async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {
     const { rest, members } = this.#parts;

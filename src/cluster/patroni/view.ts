@@ -85,8 +85,8 @@ function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): Pri
 }
 
 /**
- * Reports a leader that does not answer. In this case, pgcm cannot find out whether there is a primary: perhaps only
- * this host cannot reach the leader.
+ * Returns a message if Patroni's leader does not answer. In this case, pgcm cannot find out whether there is a primary:
+ * perhaps only this host cannot reach the leader.
  */
 export function whyLeaderIsSilent(
   { members }: Pick<Cluster, 'members'>,

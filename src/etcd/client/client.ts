@@ -16,7 +16,7 @@ import { SHORTEST_KEEP_ALIVE, type ServiceName } from './rpc.js';
 import { openWatch, type Change, type WatchStream } from './watch-stream.js';
 
 export interface EtcdOptions {
-  /** `http://host:port`, `https://host:port` or `host:port`. A member on this host is tried first. */
+  /** `http://host:port`, `https://host:port` or `host:port`. An etcd member on this host is tried first. */
   readonly endpoints: readonly string[];
   /** A prefix for every key. */
   readonly namespace: string;
@@ -50,9 +50,9 @@ export type LeaseId = bigint;
 
 export interface LeaseTime {
   readonly remaining: Milliseconds;
-  /** The time that each renewal gives to the lease. */
+  /** The full TTL of the lease. Each renewal resets `remaining` to this value. */
   readonly granted: Milliseconds;
-  /** The term of the leader of etcd. It changes with each election. */
+  /** The Raft term of etcd: a number that increases with each leader election. */
   readonly term: bigint;
 }
 
@@ -71,7 +71,7 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
   const open = (urls: readonly string[]): readonly Member[] =>
     parseEndpoints(urls, options.tls).map((endpoint) => new Member(endpoint, options));
   const all = open(options.endpoints);
-  // If this host cannot reach the others, the member on this host still answers.
+  // Try the local etcd member first, because it stays reachable during a network failure.
   const isLocal = (member: Member): boolean => isOwnAddress(hostOf(member));
   const members = [...all.filter(isLocal), ...all.filter((member) => !isLocal(member))];
   return new Etcd(
@@ -245,8 +245,8 @@ export class Etcd {
 
   /**
    * Discovers new etcd members, and then chooses the member for the next calls. The member on this host is the best
-   * choice. The member on the primary's host is the last choice, because pgcm needs etcd immediately if that host is
-   * lost.
+   * choice. The member on the primary's host is the last choice, because it would fail together with the primary, just
+   * when pgcm needs etcd for the failover.
    */
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
     await this.#members.update(signal, async (member, limits) => {
@@ -364,8 +364,8 @@ function said(error: unknown, text: string): boolean {
 }
 
 /**
- * Returns a key of the transaction. A read of this key shows that the member works, and that this user may access the
- * key.
+ * Returns the key that `txn()` reads to test an etcd member before writing. This key comes from the transaction,
+ * because the etcd user may have no access to other keys.
  */
 function keyOf({ compare, then }: Txn): string {
   const operation = then[0];

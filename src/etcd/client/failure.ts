@@ -9,7 +9,7 @@ export type FailureKind =
   | 'refused' // etcd refused the request: another member would refuse it, too
   | 'bad-token'; // etcd did not accept the login token: the request may work with a new token
 
-/** Why a call to one member failed. Used only in this folder: the client converts this error to a PgcmError. */
+/** Why a call to one etcd member failed. Used only in this folder: the client converts this error to a PgcmError. */
 export class MemberFailure extends Error {
   readonly kind: FailureKind;
   readonly url: string;

@@ -19,8 +19,9 @@ export type GuardedOutcome =
 /**
  * A key that is written with compare-and-swap: etcd applies a write only if nobody has changed the key since this
  * process last read or wrote it. So if the answer to a write is lost, it is safe to repeat the write, even on another
- * member. And if a frozen member applies a write late, this write cannot overwrite a newer value. If somebody else has
- * changed the key, this class reads the key and writes again. Otherwise a write takes one round trip.
+ * etcd member. And if a frozen member applies a write late, this write cannot overwrite a newer value. If somebody else
+ * has changed the key, this class reads the key and writes again. Without such a conflict, a write takes one round
+ * trip.
  *
  * Only one write may run at a time.
  */

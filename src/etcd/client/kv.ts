@@ -3,7 +3,7 @@ import type { Revision } from '../../domain/route.js';
 
 /** A key in etcd. Its revisions and the id of its lease are 64-bit integers, so they are bigints. */
 export interface KeyValue {
-  /** Without the namespace. */
+  /** The name of the key, without the prefix from the option etcd-namespace. */
   readonly key: string;
   readonly value: Buffer;
   /** The revision at which the key was created. It changes if the key is deleted and created again. */

@@ -14,10 +14,10 @@ const RETRY: Milliseconds = 200;
 const COUNTED = 0.9;
 
 /**
- * A lease that is renewed until it is released. The signal `lost` is aborted before the lease can expire in etcd. To
- * guarantee this, the time to live counts from the moment when this process sent the last successful renewal, not from
- * the answer of etcd. A tenth of the time to live is kept as a reserve. Times are measured on the monotonic clock. If
- * somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
+ * An etcd lease that is renewed until it is released. The signal `lost` is aborted before the lease can expire in etcd.
+ * To guarantee this, the time to live counts from the moment when this process sent the last successful renewal, not
+ * from the answer of etcd. A tenth of the time to live is kept as a reserve. Times are measured on the monotonic clock.
+ * If somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;

@@ -86,7 +86,7 @@ export class Member {
     return this.#bounded(limits, start);
   }
 
-  /** Makes the next call log in again. Use this when etcd has refused a call that should be allowed. */
+  /** Makes the next call log in again. Use this when etcd has rejected the login token. */
   forgetToken(): void {
     this.#token = undefined;
   }

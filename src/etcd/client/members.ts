@@ -11,8 +11,7 @@ import type { Limits, Member } from './member.js';
 export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
 
 /**
- * The pause before all members are asked again. They are asked again if at least one member was reached, but no member
- * could execute the call.
+ * The delay before a call is retried if etcd was reachable but could not execute it, for example during an election.
  */
 const ROUND_PAUSE: Milliseconds = 50;
 
@@ -141,8 +140,8 @@ export class Members {
   }
 
   /**
-   * For calls that must not be repeated. Before the call, a member must answer `probe`, unless it has just answered
-   * another call. So the call is not sent to a frozen member.
+   * For calls that must not be repeated. First tests the member with `probe`, so that the call is not sent to a frozen
+   * member. Skips this test if the member has just answered another call.
    * @throws PgcmError like `repeatable`, or `in-doubt`: the call was sent, but there was no answer
    */
   async once<T>(
@@ -169,8 +168,7 @@ export class Members {
   }
 
   /**
-   * Calls `listener` when this client switches to another member, because the previous member was slow or did not
-   * answer.
+   * Calls `listener` when this client switches to another member, for example because the previous member was slow.
    * @returns a function that removes the listener
    */
   onMove(listener: (url: string) => void): () => void {

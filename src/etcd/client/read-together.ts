@@ -8,8 +8,8 @@ interface Asked<R> {
 }
 
 /**
- * Sends reads to etcd in one call if they are requested in the same turn of the event loop. Daemons read all their keys
- * at the start and after each problem with etcd. Thousands of daemons may do this at the same moment.
+ * Sends reads to etcd in one call if they are requested in the same turn of the event loop. This reduces the load on
+ * etcd: after an outage, thousands of pgcm processes may reread all their keys at the same moment.
  */
 export class ReadTogether<R> {
   readonly #read: (ranges: readonly Range[]) => Promise<readonly R[]>;

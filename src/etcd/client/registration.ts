@@ -19,7 +19,7 @@ import { follow } from './watch.js';
 export interface RegistrationOptions<T> {
   readonly key: string;
   readonly serialise: (state: T) => string;
-  /** Other keys to write. With each new lease, they are written together with the first state. */
+  /** Other keys to write. They are written only once per lease, together with the first write of `key`. */
   readonly also?: () => readonly Operation[];
   /**
    * How long the key stays after this process has died. Must be a multiple of 1000 ms, because etcd counts in seconds.
@@ -30,16 +30,16 @@ export interface RegistrationOptions<T> {
 /** How long the key of a dead process stays. */
 const TTL: Milliseconds = 10_000;
 
-/** The delay after a failure. It is short, because only the next attempt shows that etcd works again. */
+/** The delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
 const BACKOFF: Backoff = { min: 50, max: 500 };
 
 /** The time between two reads of the key. These reads find changes that the watch has not reported. */
 const POLL_INTERVAL: Milliseconds = 60_000;
 
 /**
- * Publishes the state of this process under its own lease. A new state is written immediately. If several new states
- * arrive during a write, only the last one is written. The key is written again when the lease is lost, or when
- * somebody deletes or overwrites the key.
+ * Publishes the state of this process in an etcd key. The key has a lease, so it disappears if the process dies. A new
+ * state is written immediately. If several new states arrive during a write, only the last one is written. The key is
+ * written again when the lease is lost, or when somebody deletes or overwrites the key.
  */
 export class LeasedRegistration<T> implements Registration<T> {
   readonly name: string;
@@ -128,8 +128,8 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // This write has no extra conditions. So `guarded` can only mean that another process created the key and
-        // deleted it again during this write. Write again.
+        // This write has no extra conditions. So `guarded` (a condition failed) can only mean that another process
+        // created the key and deleted it again during this write. Write again.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);

@@ -35,15 +35,14 @@ export function serviceClient(name: ServiceName, channel: grpc.Channel): grpc.Cl
 }
 
 export interface KeepAlive {
-  /** The connection is checked after this long without traffic. */
+  /** gRPC sends a keepalive ping after this long without traffic. */
   readonly keepAliveTime: Milliseconds;
-  /** How long the answer to this check may take. */
+  /** How long the answer to this ping may take. */
   readonly keepAliveTimeout: Milliseconds;
 }
 
 /**
- * The shortest time between two checks of a connection. etcd closes connections that are checked more often ("too many
- * pings").
+ * The shortest time between two keepalive pings. etcd disconnects clients that ping more often ("too many pings").
  */
 export const SHORTEST_KEEP_ALIVE: Milliseconds = 5_000;
 

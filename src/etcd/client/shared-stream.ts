@@ -25,9 +25,9 @@ export interface Watcher {
 type GrpcStream = Awaited<ReturnType<WatchClient['watch']>>;
 
 /**
- * One gRPC stream that carries all of this client's watches on one etcd member. For etcd, a stream costs more than the
- * watches on it. Also, one progress request checks all watches: etcd answers this request even if no key has changed.
- * When the stream ends, all its watches end.
+ * One gRPC stream that carries all of this client's watches on one etcd member. This causes less load on etcd than one
+ * stream per watch. It also needs only one heartbeat: a "progress request", which etcd answers even if no key has
+ * changed. When the stream ends, all its watches end.
  *
  * etcd confirms new watches in the order of the requests. The answer contains the id of the watch.
  */
@@ -139,7 +139,7 @@ export class SharedStream {
     watcher.onEnd(canceled(this.#member, response));
   }
 
-  /** The token of this stream may have expired. New watches need a new stream with a new token. */
+  /** etcd has refused a watch, perhaps because the login token has expired. So new watches need a new stream. */
   #refused(): void {
     this.#isUsable = false;
   }
@@ -172,7 +172,7 @@ function canceled(member: Member, { compact_revision, cancel_reason }: IWatchRes
       `etcd has already deleted the changes before revision ${compact_revision}`,
     );
   }
-  // etcd also cancels a watch when the token has expired. The next read notices that and gets a new token.
+  // etcd also cancels a watch when the login token has expired. The next read notices that and gets a new token.
   const reason = cancel_reason === '' ? 'etcd gave no reason' : cancel_reason;
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
 }

@@ -3,8 +3,8 @@ import type { KeyValue } from './kv.js';
 import type { Change } from './watch-stream.js';
 
 /**
- * The latest state of some keys. It comes from reads and watches, whose results can arrive in any order. The state with
- * the higher revision is the newer one. An older state never replaces a newer one, unless etcd was restored from a
+ * A local copy of some etcd keys. It comes from reads and watches, whose results can arrive in any order. The state
+ * with the higher revision is the newer one. An older state never replaces a newer one, unless etcd was restored from a
  * backup.
  */
 export class View {
@@ -26,8 +26,8 @@ export class View {
    * @param revision the revision of the read
    * @param before `asOf` when the read began
    * @param written the revision of the last write that etcd had confirmed before the read began
-   * @returns `stale`: the watch was faster, so nothing was replaced. `restored`: etcd was restored from a backup or
-   * created anew, so the view now contains only the result of this read
+   * @returns `stale`: the watch has already delivered a newer state, so nothing was replaced. `restored`: etcd was
+   * restored from a backup or created anew, so the view now contains only the result of this read
    */
   replace(
     keys: readonly KeyValue[],
@@ -46,9 +46,10 @@ export class View {
   }
 
   /**
-   * Whether the read returned a change with an old revision that this view has never seen. Only a restore from a backup
-   * can cause that. This check finds the restore even if the revision of etcd is already higher than before the
-   * restore. The cluster id of etcd does not show a restore, because it can stay the same.
+   * Detects that etcd was restored from a backup. This view knows every change up to revision `before`. So if a read
+   * returns an unknown change from that period, etcd's history was replaced. This check works even if new writes have
+   * already raised etcd's revision above `before`. The cluster id of etcd does not show a restore, because it can stay
+   * the same.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
     // The watch has delivered changes during the read. So this view cannot be compared with the result of the read.

@@ -19,12 +19,12 @@ export interface WatchStream {
 }
 
 /**
- * Watches keys on one member, beginning at a revision. After the watch has ended, the caller has to read the keys and
- * open a new watch. This function does not use the watcher of the library etcd3, because that watcher continues by
+ * Watches keys on one etcd member, beginning at a revision. After the watch has ended, the caller has to read the keys
+ * and open a new watch. This function does not use the watcher of the library etcd3, because that watcher continues by
  * itself after a failure, and can lose changes without an error.
  *
- * The watch ends when the member loses its leader (`hasleader` in etcd), and when the member no longer answers progress
- * requests. A frozen member keeps its connection open, but sends nothing.
+ * The watch ends when the member loses its leader (`hasleader` in etcd), and when the member no longer answers
+ * heartbeats (etcd's progress requests). Heartbeats are needed because a frozen member keeps its connection open.
  *
  * @param limits the timeout applies until etcd confirms the watch; the signal ends the watch at any time
  * @returns the watch, after etcd has confirmed it
@@ -79,7 +79,7 @@ export async function openWatch(
   } catch (error) {
     const failure = memberFailure(member.url, error);
     close(failure.message);
-    // The other watches on this stream would not work, either.
+    // The member does not answer on this stream, so end the other watches on the stream, too.
     if (failure.kind === 'timed-out') stream.end(failure);
     throw failure;
   }

@@ -43,7 +43,7 @@ export interface Followed {
   readonly restored: boolean;
 }
 
-/** The delay after a failure. It is short, because only the next attempt shows that etcd works again. */
+/** The delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
 const BACKOFF: Backoff = { min: 20, max: 500 };
 
 /** After a watch has worked for this long, the retry delay is reset to its minimum. */
@@ -123,9 +123,8 @@ class Follower {
     const onChanges = (changes: readonly Change[]): void => {
       if (stopped() || !this.#view.apply(changes) || due) return;
       due = true;
-      // Changes that arrive together are reported once, because hundreds of proxies may write at the same time. The
-      // changes are also reported if this watch has just ended. The next read would not report them, because the view
-      // already has them.
+      // Changes that arrive together are reported once, because hundreds of proxies may write at the same time. Report
+      // them even if this watch has just ended: they are already in `#view`, so the next read would not find them new.
       setImmediate(() => {
         due = false;
         if (!signal.aborted) this.#report({ stop });
@@ -159,7 +158,7 @@ class Follower {
    * @throws PgcmError when a read failed
    */
   async #untilTrouble(watch: WatchStream, polling: Promise<undefined>): Promise<MemberFailure | undefined> {
-    // If requests have moved to another member, the old member is slow or frozen. Its watch may be silent, too.
+    // When the client switches to another etcd member, reopen the watch there. The old member may be frozen.
     const leave = (url: string): void => {
       if (url !== watch.url) watch.close(`this member answers too slowly, so pgcm now uses ${url}`);
     };

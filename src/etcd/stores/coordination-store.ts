@@ -84,7 +84,7 @@ const folder = {
   maintenance: `${keys.coordination}maintenance`,
 } as const;
 
-/** After this time, etcd deletes the last report of a dead member. The other members notice the death earlier. */
+/** After this time, etcd deletes the last report of a dead member. Failover does not wait for this. */
 const REPORT_TTL: Milliseconds = 10_000;
 
 export class EtcdCoordinationStore implements CoordinationStore {
@@ -164,7 +164,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
   }
 }
 
-/** Writes the report of this member to etcd. The report disappears some seconds after this process has died. */
+/** Writes this member's status report to etcd. The report disappears some seconds after this process has died. */
 export function memberRegistration(etcd: Etcd, member: string, log: Log): Registration<MemberReport> {
   const options = {
     key: folder.reports + member,

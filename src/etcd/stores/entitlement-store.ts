@@ -64,8 +64,8 @@ export const entitlement = new JsonRecord(
 
 /**
  * The record of who may be promoted, in etcd. A write of this key is never repeated. If the answer to a write is lost,
- * an etcd member that was frozen may still apply the write much later. So the caller learns that the result is in
- * doubt, and decides what to do.
+ * an etcd member that was frozen may still apply the write much later. So `write` returns `in-doubt`, and the caller
+ * decides what to do.
  */
 export class EtcdEntitlementStore implements EntitlementStore {
   readonly #etcd: Etcd;

@@ -82,9 +82,9 @@ const KEPT = 100;
  * The reports of finished switchovers in etcd, in the order in which etcd received them. Dates are not used, because
  * clocks jump.
  *
- * The report is the only thing that a switchover writes without the failover lock. A switchover releases the lock
- * before it ends, and a switchover that has lost its lock must be reported, too. Each report has its own key, so no
- * switchover overwrites the report of another one.
+ * The report is the only thing that a switchover writes without the failover lock. It cannot require the lock, because
+ * the switchover has already released or lost the lock by then. Each report has its own key, so no switchover
+ * overwrites the report of another one.
  */
 export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   readonly #etcd: Etcd;

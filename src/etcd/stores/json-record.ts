@@ -7,8 +7,8 @@ import type { KeyValue } from '../client/kv.js';
 export { object, sparse } from '../../util/wire-object.js';
 
 /**
- * A JSON document in etcd, or one that a command prints. Its schema is its only declaration: the schema checks the
- * JSON, converts it to the types of the program and back, and is the source of docs/records.md.
+ * A JSON document in etcd, or one that a command prints. One zod schema validates the JSON, and converts it to and from
+ * TypeScript types. docs/records.md is generated from this schema.
  */
 export class JsonRecord<T, Json = unknown> {
   /** For messages: `pause request`. */
@@ -61,9 +61,9 @@ function describeIssues({ issues }: z.ZodError): string {
 }
 
 /*
- * The kinds of fields. Long lists and long texts for people are shortened, so that a long error message cannot prevent
- * a record from being written or read. Values that programs act on (ids, revisions, kinds) are refused when they are
- * wrong.
+ * The functions below define the types of fields. Long lists and long texts for people are shortened, so that a long
+ * error message cannot prevent a record from being written or read. Values that programs act on (ids, revisions, kinds)
+ * are refused when they are wrong.
  */
 
 /**

@@ -1,6 +1,6 @@
 /**
- * The keys of pgcm, without the namespace. The option etcd-postgres-master-key sets the keys of the route (the
- * published address of the primary) and of the failover lock.
+ * The etcd keys of pgcm, without the prefix from the option etcd-namespace. The keys for the primary's address and the
+ * failover lock are not listed here, because the option etcd-postgres-master-key sets them.
  */
 export const keys = {
   topology: '/pgcm/topology',
@@ -9,9 +9,9 @@ export const keys = {
   request: '/pgcm/failover/request',
   history: '/pgcm/history/',
   entitlement: '/pgcm/entitlement',
-  /** Only with the native cluster manager. */
+  /** Used only if pgcm itself runs PostgreSQL. */
   coordination: '/pgcm/cluster/',
 } as const;
 
-/** The requests to move the primary. Only with the native cluster manager. */
+/** The requests to move the primary. Used only if pgcm itself runs PostgreSQL. */
 export const movesPrefix = `${keys.coordination}moves/`;

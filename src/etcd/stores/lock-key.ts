@@ -6,9 +6,9 @@ import type { KeyValue } from '../client/kv.js';
 import { count, id, JsonRecord, object, text } from './json-record.js';
 
 /**
- * The failover lock uses the same keys as the Go client of etcd (package concurrency). Everybody who wants the lock
- * writes the key `<prefix>/<lease in hexadecimal>`. Whoever wrote the key with the smallest create revision has the
- * lock.
+ * The failover lock allows only one switchover at a time. pgcm shares it with its predecessor pgsql-cluster-manager, so
+ * the keys follow the format of etcd's Go client (package concurrency). Everybody who wants the lock writes the key
+ * `<prefix>/<lease in hexadecimal>`. The writer of the oldest key holds the lock.
  */
 export function lockKey(masterKey: string, lease: LeaseId): string {
   return `${lockPrefix(masterKey)}${lease.toString(16)}`;
@@ -53,8 +53,8 @@ export function parseHolder(value: Buffer): LockHolder | undefined {
 const NO_NAME = 'an unknown process, probably pgsql-cluster-manager';
 
 /**
- * Describes the holder to a caller of the API. It leaves out the id and the revision, because whoever knows both can
- * act as that switchover.
+ * Describes the holder to a caller of the API. Leaves out the switchover's id and the lock's revision, because a caller
+ * who knows both could impersonate that switchover.
  */
 export function describeHolder(owner: KeyValue): string {
   const holder = parseHolder(owner.value);

@@ -53,8 +53,8 @@ export class EtcdLockView implements LockView {
 
   /**
    * Finds out whether somebody renews the lease. A living holder renews the lease after each third of the time to live,
-   * both in pgcm and in the Go client of etcd. So a lease that is not renewed within half of the time to live belongs
-   * to a dead process.
+   * both in pgcm and in its predecessor pgsql-cluster-manager. So a lease that is not renewed within half of the time
+   * to live belongs to a dead process.
    */
   async #watchLease(lease: LeaseId, signal: AbortSignal): Promise<'renewed' | 'ended' | 'silent'> {
     let begun = monotonic();
@@ -80,7 +80,7 @@ export class EtcdLockView implements LockView {
   }
 }
 
-/** An answer that took longer than this time proves nothing, because this process may have been frozen meanwhile. */
+/** If reading the lock takes longer than this, `verify` reads it again, because the holder may have changed since. */
 const FRESH: Milliseconds = 1_000;
 
 /** Checks whether the sender of a request may make this request now. That depends on who holds the failover lock. */

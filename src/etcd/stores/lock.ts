@@ -19,8 +19,9 @@ const TTL: Milliseconds = 10_000;
 const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
- * The failover lock. Its keys begin with the value of etcd-postgres-master-key. pgsql-cluster-manager uses the same
- * keys, so it cannot run a failover during a switchover of pgcm, and vice versa. See lock-key.ts.
+ * The failover lock, which allows only one switchover at a time. Its keys begin with the value of
+ * etcd-postgres-master-key. pgcm's predecessor pgsql-cluster-manager uses the same keys, so it cannot run a failover
+ * during a switchover of pgcm, and vice versa. See lock-key.ts.
  */
 export class EtcdFailoverLock implements FailoverLock {
   readonly #etcd: Etcd;
@@ -69,7 +70,7 @@ export class EtcdFailoverLock implements FailoverLock {
   }
 
   /**
-   * Waits until our key is the oldest.
+   * Waits until our key is the oldest, which means that we hold the lock.
    * @throws PgcmError `lock-held` when the signal ended the wait, `lock-lost` when the lease ended
    */
   async #waitForTurn(key: string, lease: Lease, signal: AbortSignal): Promise<KeyValue> {
@@ -153,7 +154,7 @@ function lostError(lease: Lease): PgcmError {
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
-  /** A write that needs the lock succeeds only if this key still has the same create revision. */
+  /** A write that needs the lock succeeds only if this key still exists and was not recreated. */
   readonly key: string;
   readonly revision: Revision;
   readonly #lease: Lease;

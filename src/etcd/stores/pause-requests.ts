@@ -42,8 +42,8 @@ export const pauseRequest = new JsonRecord(
 );
 
 /**
- * The pause request of a switchover in etcd. The request is written under the lease of the failover lock. So if the
- * switchover dies, etcd deletes the request.
+ * The etcd key through which a switchover asks all proxies to pause their clients. The request is written under the
+ * lease of the failover lock. So if the switchover dies, etcd deletes the request.
  */
 export class EtcdPauseRequests implements PauseRequests {
   readonly #etcd: Etcd;

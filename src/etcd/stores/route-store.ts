@@ -9,7 +9,7 @@ import type { KeyValue } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
 
 export interface RouteStoreOptions extends ReadOptions {
-  /** etcd-postgres-master-key, without the namespace. */
+  /** The option etcd-postgres-master-key, without the prefix from etcd-namespace. */
   readonly key: string;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;

@@ -61,7 +61,7 @@ export const topology = new JsonRecord(
 );
 
 export interface TopologyStoreOptions extends ReadOptions {
-  /** etcd-postgres-master-key, without the namespace. */
+  /** The key of the route, which is the primary's address (etcd-postgres-master-key, without etcd-namespace). */
   readonly routeKey: string;
 }
 
@@ -70,7 +70,7 @@ interface Known {
   readonly topology: PublishedTopology | undefined;
 }
 
-/** The published topology in etcd. */
+/** Stores the topology (the role, address and lag of each member) in etcd. */
 export class EtcdTopologyStore implements TopologyStore {
   readonly #etcd: Etcd;
   readonly #options: TopologyStoreOptions;
@@ -121,7 +121,7 @@ export class EtcdTopologyStore implements TopologyStore {
     for (let known = this.#known; ; known = undefined) {
       const before = known ?? (await this.#load(signal));
       const why = refusalToPublish(next, before.topology);
-      // Read again before refusing: an operator may have deleted the key in order to publish an older cluster.
+      // Do not refuse because of a cached topology: an administrator may have deleted the key to allow this write.
       if (why !== undefined && known !== undefined) continue;
       if (why !== undefined) return { kind: 'refused', why };
       const txn = this.#txn(value, before.revision, route);

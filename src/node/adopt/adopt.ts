@@ -43,9 +43,10 @@ export interface AdoptOptions {
 }
 
 /**
- * Replaces a lost record of who may be promoted. With the new record, only this node may be promoted. Commits that
- * exist only on another member are lost. If another member still accepted writes, there would be two primaries. So all
- * other members must be down, and must stay down until this node is the primary.
+ * A record in etcd lists the members that may be promoted. `pgcm adopt` replaces this record if it was lost. With the
+ * new record, only this node may be promoted. Commits that exist only on another member are lost. If another member
+ * still accepted writes, there would be two primaries. So all other members must be down, and must stay down until this
+ * node is the primary.
  *
  * @throws PgcmError `refused` with the reason and what to do
  */
@@ -153,7 +154,10 @@ async function requireOthersDown(
   );
 }
 
-/** A member counts as down only if this is proven. With the native cluster manager, a standby counts as down, too. */
+/**
+ * A member counts as down only if this is proven. If pgcm itself runs PostgreSQL, a running standby also counts as
+ * down, because pgcm will not promote it without a valid record.
+ */
 async function checkDown(
   { name, online, unclean, role }: Member,
   findAddress: () => Address,
@@ -191,7 +195,8 @@ async function checkDown(
 
 /**
  * Members that are down may have seen newer records than this node. A member ignores a record if it has already seen a
- * higher counter or timeline. Also, no timeline may be used twice. So the new record skips some counters and timelines.
+ * higher counter (the record's version number) or timeline. Also, no timeline may be used twice. So the new record
+ * skips some counters and timelines.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

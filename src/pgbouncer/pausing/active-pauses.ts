@@ -2,7 +2,10 @@ import type { Bouncer } from '../../domain/bouncer.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic, timerSpan } from '../../util/clock.js';
 
-/** Why clients are paused: a switchover (by its id), a call of the failover API, or the loss of the primary. */
+/**
+ * Why clients are paused. `request:ID`: a switchover has asked for the pause through etcd. `api`: a caller has asked
+ * for it through the failover API of `pgcm supervise`. `hold`: the primary is lost.
+ */
 export type PauseReason = `request:${string}` | 'api' | 'hold';
 
 /** The reason without the id of the switchover, for metrics. */
@@ -23,7 +26,7 @@ export interface ActivePause {
    * False: this pause is for a lost primary. It does not wait, and pauses every PgBouncer that can be reached.
    */
   readonly isStrict: boolean;
-  /** For each PgBouncer, the databases that led to the primary when the pause began. */
+  /** For each PgBouncer, the databases that pointed to the primary when the pause began. */
   readonly ledBefore: Map<Bouncer, ReadonlySet<string>>;
   /** Whether the PAUSE has succeeded, and no RESUME has begun. */
   complete: boolean;
@@ -67,8 +70,8 @@ export class ActivePauses {
   }
 
   /**
-   * Call this before a RESUME. From then on, a PgBouncer that has restarted is not paused again, even if the RESUME
-   * fails.
+   * Call this before a RESUME. During a pause, a periodic check repeats the PAUSE in case PgBouncer has restarted. This
+   * call stops that check from sending PAUSE, even if the RESUME fails.
    */
   markIncomplete(): void {
     for (const pause of this.#all) pause.complete = false;

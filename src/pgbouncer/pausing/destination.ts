@@ -9,12 +9,12 @@ import type { ActivePause } from './active-pauses.js';
 
 const CHECK_INTERVAL: Milliseconds = 10;
 
-/** The names of the databases that lead to the primary. @param primary undefined if the primary is not known */
+/** The names of the databases whose host is the primary. @param primary undefined if the primary is not known */
 export function leadingTo(
   primary: Address | undefined,
   databases: readonly BouncerDatabase[],
 ): ReadonlySet<string> {
-  // A database without a host leads to a unix socket.
+  // A database without a host uses a unix socket.
   const leads = ({ host }: BouncerDatabase): boolean => host !== undefined && host === primary;
   return new Set(databases.filter(leads).map(({ name }) => name));
 }
@@ -22,15 +22,16 @@ export function leadingTo(
 export interface Destination {
   readonly bouncers: readonly Bouncer[];
   readonly target: Address;
-  /** The pause that was requested through the failover API. It lists the databases that led to the old primary. */
+  /** The pause that was requested through the failover API. It lists the databases that pointed to the old primary. */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
   readonly commandTimeout: Milliseconds;
 }
 
 /**
- * Waits until every PgBouncer leads to the target.
- * @throws PgcmError `refused` if a PgBouncer does not lead to the target within `timeout`; `aborted`
+ * Waits until every PgBouncer points to `target`, the address of the new primary.
+ * @throws PgcmError `refused` if a PgBouncer still points elsewhere after `timeout`; `aborted` if `signal` ends the
+ *   wait
  */
 export async function waitUntilLeadingTo(
   destination: Destination,
@@ -63,8 +64,8 @@ async function findObstacle(
 
 /**
  * Checks whether a PgBouncer has read the config file with the new primary. One RELOAD changes all databases together.
- * So it is enough to find one database that has moved from the old primary to the new primary. Databases that always
- * lead to the same node do not matter.
+ * So it is enough to find one database that has moved from the old primary to the new primary. Databases with a fixed
+ * host do not matter.
  */
 function findMismatch(
   databases: readonly BouncerDatabase[],

@@ -6,8 +6,9 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 
 /**
- * Sets server_login_retry to a short value for a pause. Some time after the RESUME, restores the original value.
- * Callers run one method at a time.
+ * After a failed login, PgBouncer waits for server_login_retry (15 s by default) before it tries again. This class
+ * shortens the setting during a pause, so that PgBouncer reaches the new primary quickly. Some time after the RESUME,
+ * it restores the original value. Callers run one method at a time.
  */
 export class LoginRetry {
   readonly #log: Log;
@@ -15,7 +16,7 @@ export class LoginRetry {
   readonly #timeout: Milliseconds;
   /**
    * The PgBouncers with the short value, each with its original value. Undefined: the original value is not known,
-   * because the previous process had already set the short value.
+   * because an earlier pgcm process had already set the short value.
    */
   readonly #short = new Map<Bouncer, string | undefined>();
 

@@ -31,8 +31,8 @@ export interface PauseExecutorOptions {
 const LOGIN_RETRY_RESTORED_AFTER: Milliseconds = 5_000;
 
 /**
- * A hold is the pause while the primary is lost. After the first PgBouncer is paused, a hold waits this long for the
- * other PgBouncers. After that, `checkAll` pauses the remaining PgBouncers.
+ * Applies when clients are paused because the primary is lost. Once one PgBouncer is paused, `#holdAny` waits at most
+ * this long for the others. `checkAll` pauses the slower ones later.
  */
 const GRACE: Milliseconds = 500;
 
@@ -92,8 +92,8 @@ export class PauseExecutor {
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
       // While PAUSE waits for open transactions, new statements already wait. So PAUSE must not wait longer than the
-      // pause may last. The message names the usual reason for a timeout. The other possible reason is a PgBouncer that
-      // hangs.
+      // pause may last. The timeout message blames open transactions, which are the usual cause. A hanging PgBouncer
+      // causes the same message.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
         bouncer.pause(scope, within),
@@ -131,8 +131,9 @@ export class PauseExecutor {
   }
 
   /**
-   * Sends RESUME first, because clients wait for it. Then shortens server_login_retry. PgBouncer reads this setting
-   * before each login. So the short value applies even if a login failed before the value was set.
+   * Sends RESUME first, because clients wait for it. Then shortens server_login_retry, so that PgBouncer soon repeats a
+   * failed login to the new primary. This order is safe: the short value also applies to a login that has already
+   * failed.
    *
    * @param maySkip true: throws only if no PgBouncer could be resumed. If only some RESUMEs fail, `resumeRemaining`
    * repeats them.
@@ -186,7 +187,7 @@ export class PauseExecutor {
 
   /**
    * Pauses every PgBouncer that is not paused, and counts the clients that wait. Logs errors.
-   * @param isStrict see ActivePause
+   * @param isStrict whether PAUSE waits for open transactions
    */
   async checkAll(isStrict: boolean, signal: AbortSignal): Promise<void> {
     await Promise.all(

@@ -32,8 +32,8 @@ export interface PauseManagerOptions {
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
   /**
-   * Called before this process lifts the pauses that the previous process may have left. Returns false if the pauses
-   * belong to another program and must stay.
+   * Called at startup, before pgcm sends RESUME to end any pause that an earlier pgcm process left behind. Returns
+   * false if the pauses belong to another program and must stay.
    */
   readonly mayLift?: (signal: AbortSignal) => Promise<boolean>;
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
@@ -61,7 +61,7 @@ const API = 'api';
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
  * The delay before the first check of a pause. It is short, so that even a short pause shows how many clients waited.
- * It is not shorter, because other proxies on this host may still be pausing their PgBouncers.
+ * An earlier check could slow down other proxies on this host that are still pausing their PgBouncers.
  */
 const FIRST_CHECK: Milliseconds = 150;
 
@@ -108,7 +108,7 @@ export class PauseManager implements Service {
   }
 
   /**
-   * At the start, lifts the pauses that the previous process left behind. At the end, lifts the pauses of this process.
+   * At startup, ends any pause that an earlier pgcm process left behind. At shutdown, ends this process's own pauses.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#lifetime = signal;
@@ -137,8 +137,8 @@ export class PauseManager implements Service {
    * Pauses the clients for this reason. If there already is a pause for the same reason, the new limits replace the old
    * ones.
    *
-   * @param primary the address to which the PgBouncers lead now. A later `resume` uses it to find the databases that
-   *   have to move.
+   * @param primary the address of the current primary. A later `resume` uses it to find the databases that
+   *   have to switch to the new primary.
    * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. Then the clients continue,
    *   unless there is another reason to pause them. With the timeout `none`, this call succeeds if at least one
    *   PgBouncer can be paused. pgcm pauses the others as soon as it can reach them.
@@ -192,9 +192,10 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Ends a pause that was requested through the failover API. With a target, first waits until the PgBouncers lead to
-   * the target. Sends RESUME even if no pause is known, because another program may have paused PgBouncer.
-   * @throws PgcmError `refused` if the PgBouncers do not lead to the target within `timeout`
+   * Ends a pause that was requested through the failover API. If `target` (the address of the new primary) is given,
+   * first waits until the PgBouncers point to it. Sends RESUME even if no pause is known, because another program may
+   * have paused PgBouncer.
+   * @throws PgcmError `refused` if the PgBouncers do not point to the target within `timeout`
    */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     if (target !== undefined) {
@@ -280,7 +281,7 @@ export class PauseManager implements Service {
       return error;
     }
     try {
-      // Use a new signal, because the caller's signal may have ended the PAUSE.
+      // Use a new signal, because the caller's signal may already be aborted.
       await this.#resumeAll(new AbortController().signal);
       return error;
     } catch (failure) {

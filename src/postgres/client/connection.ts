@@ -98,7 +98,7 @@ export class Connection {
   }
 }
 
-/** Opens a connection before it is needed. Otherwise clients would have to wait for the login. */
+/** Opens a connection before it is needed. This saves the time of a login at a moment when clients are waiting. */
 export class SpareConnection {
   readonly #options: PostgresOptions;
   #spare: Connection | undefined;

@@ -59,9 +59,9 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     const refuse = (): never => {
       throw clearText(login);
     };
-    // The listener of pg itself would send the password. The listener below runs first, and replaces the password by a
-    // function that throws an error. A server can ask for a hash of the password first, and then for the password in
-    // clear text. So the password must be replaced even if pg has already used it.
+    // If the server asks for a clear-text password, the library pg sends it by default. The listener below runs first,
+    // and replaces the password by a function that throws an error. A server can ask for a hash of the password first,
+    // and then for the password in clear text. So the password must be replaced even if pg has already used it.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );

@@ -32,9 +32,9 @@ const INSPECTION: Milliseconds = 3_000;
  *
  * Before the first message from the sender, last_msg_send_time and last_msg_receipt_time are both the start time of the
  * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the first message comes only
- * after half of wal_sender_timeout. So pgcm assumes that the standby has all WAL if the receiver has waited a second
- * for this message (wait event WalReceiverMain). Then flushed_lsn is the end of the WAL. During the first second, the
- * lag is unknown.
+ * after half of wal_sender_timeout. pgcm does not wait that long. If the receiver has been idle for a second (wait
+ * event WalReceiverMain), pgcm assumes that the standby has all WAL. Then flushed_lsn is the end of the WAL. During the
+ * first second, the lag is unknown.
  */
 const REPLICATION = `
   SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,

@@ -22,14 +22,14 @@ const TIMEOUT: Milliseconds = 1_000;
  * An urgent probe gets only this fraction of the timeout. These probes are urgent:
  *
  * - A probe on the open connection. If this probe fails, the remaining time is needed for a new connection.
- * - A probe after the server has closed the open connection. Probably the server has also closed the connections of
- *   PgBouncer.
- * - A probe that follows an unanswered probe. If the primary is lost, the statements of clients hang until this probe
- *   has failed, too.
+ * - A probe after the server has closed the open connection. PgBouncer has probably lost its connections too, so
+ *   clients are already affected.
+ * - A probe that follows an unanswered probe. The proxy closes the connections to a lost primary only after two
+ *   unanswered probes. Until then, running statements hang.
  */
 const URGENT_SHARE = 0.3;
 
-/** Asks the PostgreSQL at the published address of the primary whether it accepts writes. */
+/** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
 export class PostgresRouteProbe implements RouteProbe, LifeProbe {
   readonly #options: PostgresRouteProbeOptions;
   #kept: ProbeSession | undefined;
@@ -136,8 +136,8 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
         await session.connect();
         return await session.ask();
       });
-      // PostgreSQL reads the settings of a role only at the login. So only a new connection notices a corrected
-      // setting.
+      // `unknown` means that default_transaction_read_only is on for this login. Do not keep such a connection: only a
+      // new login would notice that the setting has been corrected.
       const isUseful = answer.kind !== 'unknown';
       keep = isUseful && mayKeep && this.#options.keeps === true && session.isOpen;
       if (keep) this.#kept = session;

@@ -14,10 +14,11 @@ const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
- * pgcm cannot test every receiver with a WAL record. An untested receiver counts as stale only after it has been silent
- * for at least this long. Receivers such as pg_receivewal reply every 10 s by default. After half of
- * wal_sender_timeout, the server also asks them for a reply. This limit also leaves room for a difference between the
- * clocks of two hosts: the time of the last reply comes from the clock of the receiver's host.
+ * Normally, pgcm tests a standby by writing a WAL record and waiting for the reply. Where that test is not possible, a
+ * receiver counts as stale (not answering) after it has been silent for at least this long. Receivers such as
+ * pg_receivewal reply every 10 s by default. After half of wal_sender_timeout, the server also asks them for a reply.
+ * This limit also leaves room for a difference between the clocks of two hosts: the time of the last reply comes from
+ * the clock of the receiver's host.
  */
 const SILENT_AT_LEAST: Milliseconds = 20_000;
 /** The limit if wal_sender_timeout is 0. In that case, the server never asks for a reply, so the limit is longer. */

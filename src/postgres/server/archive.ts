@@ -6,7 +6,7 @@ import { exec, execOk } from '../../util/exec.js';
 import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
 
-/** PostgreSQL starts only after the archiving. With this limit, a slow archive cannot delay the start for long. */
+/** The time limit for archive_command and restore_command. Without it, a slow archive would delay startup. */
 const LIMIT: Milliseconds = 10_000;
 
 /**

@@ -11,7 +11,7 @@ import type { ServerOptions } from './options.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from './primary-wal.js';
 import { readLocalHistory, walFileName } from './timeline-history.js';
 
-/** The end of the data of this member: the position up to which PostgreSQL has applied the WAL to the data. */
+/** The timeline and WAL position up to which this member has applied WAL to its data files. */
 export interface DataEnd {
   readonly systemIdentifier: string;
   readonly timeline: number;
@@ -30,10 +30,10 @@ export interface DataEnd {
 const COMPARED = 8192n;
 
 /**
- * Compares the data of this running standby with the data of a running primary.
+ * Checks whether this running standby has diverged from a running primary.
  *
- * The state of the replication proves nothing: a standby with WAL that the primary never had connects again and again,
- * and "streams" for some milliseconds each time.
+ * The status "streaming" does not rule out divergence. A diverged standby keeps reconnecting, and shows this status for
+ * a few milliseconds each time.
  * @throws PgcmError `refused` if the two members belong to different clusters; `aborted`
  */
 export async function compare(
@@ -42,8 +42,7 @@ export async function compare(
   signal: AbortSignal,
 ): Promise<Comparison> {
   try {
-    // First read the position of this standby, and then the position of the primary, which only grows. If this standby
-    // is ahead nevertheless, its data differs.
+    // Read the standby's WAL position before the primary's. In this order, only a diverged standby can be ahead.
     const end = await endOfStandby(options, signal).catch((error: unknown) => {
       if (hasCode(error, 'unavailable', 'timed-out')) return error;
       throw error;
@@ -62,7 +61,8 @@ export async function compare(
 }
 
 /**
- * Compares the end of the local data with the WAL of a primary. The local PostgreSQL may be running or stopped.
+ * Checks whether the local data, which ends at `end`, has diverged from a primary. The local PostgreSQL may be running
+ * or stopped.
  * @throws PgcmError like `readPrimaryWal` and `checkSameCluster`
  */
 export async function compareEnd(
@@ -110,9 +110,9 @@ function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: stri
 }
 
 /**
- * Detects that this member and the primary have different timelines with the same number. Such timelines usually began
- * at different positions. The history files of the two members show these positions, because PostgreSQL never replaces
- * a history file.
+ * Detects that two separate promotions used the same timeline number, one in the past of this member and one in the
+ * past of the primary. Such timelines usually began at different positions. The history files of the two members show
+ * these positions, because PostgreSQL never replaces a history file.
  * @returns a description of the difference. Undefined: no difference was found
  */
 async function whyOtherPast(
@@ -198,7 +198,7 @@ async function readOwnWal(
 ): Promise<Buffer | undefined> {
   const folder = join(dataDirectory, 'pg_wal');
   const number = name.slice(8);
-  // Ignore the files of later timelines, because they can come from a promotion that was never confirmed in etcd.
+  // Ignore the files of later timelines, because they can come from a promotion that pgcm abandoned.
   const found = (await readdir(folder))
     .filter((entry) => /^[0-9A-F]{24}$/.test(entry) && entry.endsWith(number))
     .filter((entry) => Number.parseInt(entry.slice(0, 8), 16) <= timeline)
@@ -219,8 +219,8 @@ async function readOwnWal(
 const RECORD_HEADER = 24n;
 
 /**
- * The end of the data of a stopped PostgreSQL. When a primary is shut down, it writes a checkpoint as its last WAL
- * record. So the data ends after this record.
+ * The last WAL position of a stopped PostgreSQL, from its control file. When a primary is shut down, it writes a
+ * checkpoint as its last WAL record. So the data ends after this record.
  */
 export function endOf({ recovered, checkpoint, state, ...control }: DataControlFile): DataEnd {
   const { systemIdentifier, segmentSize } = control;

@@ -2,7 +2,7 @@ import { slotOf } from '../../domain/entitlement.js';
 import type { Upstream } from '../../domain/server.js';
 import type { ServerOptions } from './options.js';
 
-/** With these limits, a connection ends within some seconds if the other host is lost, also in the middle of a copy. */
+/** With these limits, a connection ends within some seconds if the other host is lost, even during pg_basebackup. */
 const LIMITS = {
   connect_timeout: '2',
   keepalives_idle: '2',

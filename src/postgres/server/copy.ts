@@ -17,7 +17,7 @@ import { replaceData } from './replace-data.js';
 import { makeStandby } from './settings.js';
 import { unfinishedWork } from './state-files.js';
 
-/** Even a large database is copied within this time. The keepalive settings notice a dead host much earlier. */
+/** The time limit for pg_basebackup. It can be this long because TCP keepalives detect a dead host within seconds. */
 const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
 /** In bytes. The copy also needs room for the WAL that the primary writes during the copy. */
@@ -56,7 +56,7 @@ export async function copy(
 }
 
 /**
- * Checks that the old data belongs to the same cluster as `from`, and saves the configuration files in the old data.
+ * Checks that the old data belongs to the same cluster as `from`, and backs up its configuration files.
  * Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
  */
 async function checkOldData(
@@ -118,7 +118,8 @@ async function runBackup(
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  // No member name contains a blank. So nobody mistakes the connection of the copy for the connection of a standby.
+  // Standbys use their member name as application_name. Member names contain no space, so `pgcm copy` cannot be
+  // mistaken for a standby.
   const source = conninfoTo(options, from, { application_name: 'pgcm copy' });
   const args = ['-D', target.folder, ...target.places.keys(), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];

@@ -145,7 +145,7 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
   });
 }
 
-/** docs/manual.md explains each privilege. All statements except for CREATE ROLE can be repeated. */
+/** docs/manual.md explains each privilege. All statements except for CREATE ROLE are idempotent. */
 function roles({ standbyUser, standbyPassword }: ServerOptions, version: number): readonly string[] {
   const groups = [
     'pg_monitor',

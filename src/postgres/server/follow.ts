@@ -6,7 +6,7 @@ import { followSettings, setWhileRunning, writeSettings } from './settings.js';
 
 const CANNOT_CONNECT_NOW = '57P03';
 
-/** Lets a running standby stream from another member. See `Server.follow`. */
+/** Makes a running standby stream from another member. See `Server.follow`. */
 export async function follow(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   const { local, dataDirectory } = options;
   const settings = followSettings(options, from);
@@ -15,7 +15,7 @@ export async function follow(options: ServerOptions, from: Upstream, signal: Abo
   } catch (error) {
     if (!isStarting(error)) throw error;
     // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So write the
-    // settings into postgresql.auto.conf. Without connections, no ALTER SYSTEM can change this file at the same time.
+    // settings into postgresql.auto.conf. This is safe, because nobody can connect yet to run ALTER SYSTEM.
     await writeSettings(dataDirectory, settings);
     const postmaster = await findPostmaster(dataDirectory);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');

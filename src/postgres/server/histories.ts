@@ -40,8 +40,8 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
 
 /**
  * Removes history files that would mislead the recovery of this data. PostgreSQL follows the newest history, and
- * refuses to start if its own data is not in that history. Such files come from promotions that did not happen, or that
- * were never confirmed in etcd. If PostgreSQL needs a removed file later, it gets this file from its primary.
+ * refuses to start if its own data is not in that history. Such files come from promotions that failed, or that pgcm
+ * abandoned. If PostgreSQL needs a removed file later, it gets this file from its primary.
  * @returns the removed timelines
  */
 export async function removeUnfitHistories(

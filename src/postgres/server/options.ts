@@ -14,7 +14,7 @@ export interface ServerOptions {
   readonly configFile: string;
   /** PostgreSQL appends its output to this file. */
   readonly logFile: string;
-  /** In this folder, pgcm remembers facts about the data. The folder must be outside of the data directory. */
+  /** The folder for pgcm's own state files (see state-files.ts). It must be outside of the data directory. */
   readonly stateDirectory: string;
   /** How pgcm connects to this PostgreSQL: as a superuser, over the unix socket, to the database postgres. */
   readonly local: PostgresOptions;

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 
 /**
- * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. The outer folders
- * with this data are usually mount points, which cannot be renamed. So a new copy cannot replace the whole outer
- * folder. Instead, the copy is written to one of these two subfolders of the outer folder. If the old data is in one of
- * them, the copy uses the other subfolder.
+ * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. This file calls
+ * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot swap in a new base backup
+ * by renaming it. Instead, pgcm writes the backup to one of these two subfolders: the one that the old data does not
+ * use.
  */
 const PLACES = ['pgcm-1', 'pgcm-2'];
 const PLACE = /\/pgcm-[12]$/;

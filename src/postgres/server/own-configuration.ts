@@ -5,9 +5,9 @@ import type { ServerOptions } from './options.js';
 import { quoteSetting } from './settings.js';
 
 /**
- * Saves the configuration files of this member in the state directory. A rewind or a copy replaces the files in the
- * data directory by the files of the primary. But this member needs its own files, for example with its own port and
- * memory limits. If postgresql.conf is outside of the data directory, there is nothing to save.
+ * Saves the configuration files of this member in the state directory. pg_rewind or pg_basebackup replaces the files in
+ * the data directory by the files of the primary. But this member needs its own files, for example with its own port
+ * and memory limits. If postgresql.conf is outside of the data directory, there is nothing to save.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
   if (options.configFile !== '') return;

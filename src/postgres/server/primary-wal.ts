@@ -37,7 +37,7 @@ const walAnswer = z.object({
   checkpointTimeline: z.int().positive(),
 });
 
-/** A history file is short. This limit only protects against other content. */
+/** A history file is short. This limit only protects against a corrupt, very large file. */
 const LONGEST_HISTORY = 1_000_000;
 
 /**
@@ -77,7 +77,7 @@ export interface WalPart {
   readonly length: number;
 }
 
-/** Reads parts of WAL files of another member. Undefined: the file does not exist there. */
+/** Reads parts of WAL files of another member. An entry of the result is undefined if that file is missing. */
 export async function readWalParts(
   options: ServerOptions,
   from: Upstream,

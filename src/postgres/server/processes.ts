@@ -14,7 +14,7 @@ import { abortError, sleep } from '../../util/deadline.js';
 export interface DataProcess {
   readonly pid: number;
   /**
-   * The start time, in ticks since the boot. The kernel can give `pid` to a new process, but with another start time.
+   * The start time, in ticks since the boot. It distinguishes this process from a later one with the same PID.
    */
   readonly started: string;
 }

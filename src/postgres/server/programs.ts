@@ -60,8 +60,7 @@ export interface RunOptions {
 /**
  * Runs a program that changes the data while PostgreSQL is stopped. Does not throw if the program fails: the result
  * contains the exit status. When this function ends, the program and its children have ended, also after an abort. If
- * pgcm is killed, the program continues. In that case, `Server` kills the leftover program before it changes the data
- * again.
+ * pgcm is killed, the program continues. The next pgcm process kills it before touching the data.
  * @throws PgcmError like `exec`
  */
 export async function runOnData(
@@ -79,7 +78,7 @@ export async function runOnData(
       signal,
       // The arguments contain connection strings, and are too long for a message.
       what: `${name} for ${options.dataDirectory}`,
-      // A copy reports its progress every second, for days.
+      // pg_basebackup prints its progress every second, and may run for days.
       maxOutput: 256 * 1024 * 1024,
     });
   } catch (error) {

@@ -11,7 +11,7 @@ import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
 import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js';
 
-/** A standby may have to replay much WAL first. */
+/** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const LIMIT: Milliseconds = 60_000;
 /**
  * The delay before pgcm first checks whether the promotion is complete. No promotion is faster than this, and each
@@ -21,8 +21,8 @@ const FIRST_LOOK: Milliseconds = 20;
 const LOOK_AGAIN: Milliseconds = 4;
 
 /**
- * How long queries on the standby may delay the promotion. pgcm does not search for such queries earlier, because the
- * search itself takes time.
+ * How long queries on the standby may delay the promotion before pgcm terminates them. pgcm does not search for such
+ * queries earlier, because the search itself takes time.
  */
 const PATIENCE: Milliseconds = 50;
 
@@ -38,8 +38,8 @@ const END_BLOCKERS = `
     AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
 
 /**
- * Writes a WAL record to the disk, but does not wait for standbys. Until the promotion is confirmed in etcd, no standby
- * can satisfy synchronous_standby_names. So a wait for standbys would never end.
+ * Writes a WAL record to the disk, but does not wait for standbys. Such a wait would never end: until the promotion is
+ * confirmed in etcd, pgcm keeps synchronous_standby_names at a value that no standby can satisfy.
  */
 const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
@@ -77,17 +77,17 @@ export async function promote(
 /** The delay before the first checkpoint, so that clients can connect to the new primary first. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
-/** How long the first checkpoint of the new primary waits until commits are unblocked. See `finishPromotion`. */
+/** How long `finishPromotion` delays the first checkpoint at most, while commits are still blocked. */
 const BARRIER_LIMIT: Milliseconds = 10_000;
 const NEXT_LOOK: Milliseconds = 50;
 
 /**
- * Does the part of a promotion that is not urgent: puts the user's restore_command back, and starts the first
- * checkpoint. Other members can only be rewound to the new primary after this checkpoint.
+ * Does the part of a promotion that is not urgent: re-enables restore_command, which `promote` has disabled, and starts
+ * the first checkpoint. Other members can only be rewound to the new primary after this checkpoint.
  *
- * After a promotion, a barrier in synchronous_standby_names makes all commits wait (see synchronous-names.ts). If the
- * barrier is removed during a checkpoint, commits still wait until the checkpoint has ended. So this function first
- * waits until the barrier is removed.
+ * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
+ * wait (see synchronous-names.ts). If the barrier is removed during a checkpoint, commits still wait until the
+ * checkpoint has ended. So this function first waits until the barrier is removed.
  */
 export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   if ((await sleep(CLIENTS_FIRST, signal)) === 'aborted') return;

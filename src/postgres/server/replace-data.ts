@@ -30,7 +30,8 @@ export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<vo
  * usable stays until the new data is complete.
  *
  * If the data directory is a mount point, or pgcm cannot write to its parent folder, `fill` creates the new data in the
- * data directory itself. This is only allowed if the data directory is empty, or if its data is useless.
+ * data directory itself. This is only allowed if the data directory is empty, or if an interrupted operation has left
+ * its data unusable.
  * @throws PgcmError `refused` if an administrator has to change something first
  */
 export async function replaceData(
@@ -55,8 +56,8 @@ export async function replaceData(
     await removeLeftData(options);
     throw error;
   }
-  // Between the next two renames, there is no data directory. If pgcm or the host stops at this moment, this marker
-  // shows that a replacement was interrupted. Without the marker, the data would seem to be lost.
+  // Between the next two renames, there is no data directory. So write a marker file first. After a crash at that
+  // moment, the marker tells pgcm that a replacement was interrupted, and that the data was not lost by accident.
   await markUnfinished(options, what);
   if (await exists(data)) await rename(data, old);
   await rename(next, data);

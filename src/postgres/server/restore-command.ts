@@ -3,7 +3,7 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
 
 /**
  * During a promotion, PostgreSQL runs restore_command several times, to look for later timelines. Some backup programs
- * need a second each time. So pgcm replaces the command until the promotion has ended.
+ * need a second each time. So pgcm replaces the command with `false` until the promotion has ended.
  *
  * pgcm writes the replacement to postgresql.auto.conf. If the user's command was in this file, the replacement contains
  * this command as a shell comment. So the command is not lost if pgcm is killed during the promotion.

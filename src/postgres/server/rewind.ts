@@ -31,11 +31,11 @@ const LIMIT: Milliseconds = 6 * 3_600_000;
 /**
  * Runs pg_rewind, which undoes all local changes that the primary `from` never received. PostgreSQL must be stopped.
  *
- * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If pg_rewind has begun to change
- * the data, only a copy can repair it.
- * @throws PgcmError `refused` if only a copy can repair the data. Then the data is marked as unfinished. The error is
- *   also `refused` if the data belongs to another cluster, but such data is not marked. Other errors: `unavailable`,
- *   `timed-out`, `aborted`
+ * If the rewind is aborted before pg_rewind changes the data, the data stays usable. After a later abort, the member
+ * needs a new base backup.
+ * @throws PgcmError `refused` if the member needs a new base backup. A state file then marks the data as unusable. The
+ *   error is also `refused` if the data belongs to another cluster, but such data is not marked. Other errors:
+ *   `unavailable`, `timed-out`, `aborted`
  */
 export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
@@ -129,7 +129,8 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
     const onError = (text: string): void => void (said += text);
     const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: LIMIT, onError });
     if (result.status === 0) return said;
-    // If the primary does not answer, this call fails. Its error is not `refused`, so pgcm can retry the rewind later.
+    // Find out whether pg_rewind failed only because the primary is unreachable. If so, this call throws an error that
+    // makes pgcm retry the rewind, instead of taking a new base backup.
     if (!hasChanged()) await readPrimaryWal(options, from, signal);
     throw new PgcmError(
       'refused',

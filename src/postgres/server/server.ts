@@ -25,10 +25,10 @@ import { forgetNew, isNew, isRemembered, lostData, rememberData, unfinishedWork 
 import { stop } from './stop.js';
 import { unsafeSettings } from './unsafe-settings.js';
 
-/** How long `look` may take. Only a hanging disk needs more time. */
+/** How long `look()` may take to inspect the data directory. Only a hanging disk needs more time. */
 const LOOK_LIMIT: Milliseconds = 2_000;
 
-/** The PostgreSQL of this member. pgcm runs it. */
+/** Starts, stops, promotes and repairs the local PostgreSQL. */
 export class PostgresServer implements Server {
   readonly #options: ServerOptions;
   readonly #log: Log;

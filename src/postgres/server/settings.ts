@@ -64,8 +64,8 @@ export async function writeSettings(data: string, settings: Settings): Promise<v
 }
 
 /**
- * The beginning of restore_command during a promotion, see restore-command.ts. No character in this text has to be
- * quoted.
+ * During a promotion, pgcm disables restore_command with this prefix (see restore-command.ts). No character in this
+ * text has to be quoted.
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 
@@ -84,8 +84,7 @@ export async function setWhileRunning(connection: Connection, settings: Settings
 }
 
 /**
- * Quotes a value for SQL. The E at the beginning gives a backslash the same meaning in all configurations of
- * PostgreSQL.
+ * Quotes a value for SQL. The form E'...' does not depend on standard_conforming_strings.
  */
 export function quoteText(value: string): string {
   return `E'${value.replace(/\\/g, '\\\\').replace(/'/g, "''")}'`;

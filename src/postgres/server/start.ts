@@ -114,8 +114,8 @@ async function launch(options: ServerOptions): Promise<number> {
         ...env,
         // With this variable, `stop()` can find the process even before PostgreSQL has changed to its data directory.
         [USED_DATA]: options.dataDirectory,
-        // When PostgreSQL stops, it tells systemd through this socket that the service is stopping. systemd would then
-        // kill pgcm after 90 s.
+        // PostgreSQL must not inherit this socket. It would report its own shutdown to systemd as the shutdown of
+        // pgcm's service, and systemd would kill pgcm 90 s later.
         NOTIFY_SOCKET: undefined,
       },
     });
@@ -163,7 +163,10 @@ async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boo
  */
 const SILENCE = 5_000;
 
-/** Limits two timeouts, so that PostgreSQL notices a frozen standby or a frozen primary within seconds. */
+/**
+ * Caps wal_sender_timeout and wal_receiver_timeout, so that PostgreSQL notices a frozen standby or a frozen primary
+ * within seconds.
+ */
 async function limitSilence({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   await withConnection(local, local.timeout, signal, async (connection) => {
     const rows = await connection.query(

@@ -8,8 +8,8 @@ import type { ServerOptions } from './options.js';
 const TAIL = 64 * 1024;
 
 /**
- * What PostgreSQL has written to its log since the call of `begin`. The log can move to another file while PostgreSQL
- * starts.
+ * What PostgreSQL has written to its log since the call of `begin`. With logging_collector, PostgreSQL switches to a
+ * second log file during startup, so this class reads both.
  */
 export class StartupLog {
   readonly #options: ServerOptions;

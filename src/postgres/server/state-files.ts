@@ -56,14 +56,17 @@ export async function isRemembered(options: Place, postmaster: DataProcess): Pro
 }
 
 /**
- * Remembers, outside of the data directory, that this member has data. So pgcm still knows this if the disk with the
- * data is not mounted later.
+ * Remembers, outside of the data directory, that this member has data. If the data disk is later not mounted, pgcm then
+ * does not mistake this member for a new, empty one.
  */
 export async function rememberData(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'data', systemIdentifier);
 }
 
-/** What `rememberData` has stored, and what to do if the data is no longer there. */
+/**
+ * For an empty data directory: returns the system identifier of the data that was there before, and advice for the
+ * administrator. Returns undefined if this member never had data.
+ */
 export async function lostData({
   stateDirectory,
   dataDirectory,

@@ -35,9 +35,9 @@ const INVALID_SCHEMA = '3F000';
 const FUNCTION = 'pgcm.timeline_history()';
 
 /**
- * Reads the timeline history of a running primary over TCP. pgcm calls a function that a superuser has created (see
- * FUNCTION). So the role of pgcm needs no right to read any other file. If that SQL function is not available, pgcm
- * calls pg_read_file, which only some roles may use.
+ * Reads the timeline history of a running primary over TCP. pgcm calls the SECURITY DEFINER function
+ * pgcm.timeline_history(), so its role needs no general privilege to read files. If that SQL function is not available,
+ * pgcm calls pg_read_file, which only some roles may use.
  *
  * @throws PgcmError `refused` if the role of pgcm may not read the history, or if this server is not a primary.
  *   `unavailable` if the server does not answer.

@@ -55,11 +55,11 @@ const RELEASE_TIMEOUT: Milliseconds = 1_000;
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. If a step fails, the next change begins by writing the record again. The barrier is a value of
- * synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A test row is a small transaction
- * that shows whether commits really wait. It changes no table.
+ * acknowledged commit. After a failed update, the next attempt rewrites the record before anything else. The barrier is
+ * a value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A test row is a small
+ * transaction that shows whether commits really wait. It changes no table.
  *
- * Needs a session that has the lock for synchronous_standby_names.
+ * Needs a session that holds the advisory lock for changes of synchronous_standby_names (see locked-session.ts).
  */
 export class EntitlementUpdater {
   readonly #session: ReplicationSession;
@@ -71,7 +71,10 @@ export class EntitlementUpdater {
     this.#options = options;
   }
 
-  /** Makes the next change, if there is any. @returns whether another change may be due immediately */
+  /**
+   * Checks the walsenders once, and adds or removes standbys if necessary.
+   * @returns whether another change may be due immediately
+   */
   async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
     const { log } = this.#options;
     const look = await this.#session.look(signal);
@@ -100,7 +103,7 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // Commits may be waiting now. `turn()` is called again immediately, and lets these commits continue. pgcm tries
+      // The barrier may still be set. The caller runs `turn()` again immediately, which repairs the setting. pgcm tries
       // to add the new standbys again only after a delay.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
@@ -138,9 +141,9 @@ export class EntitlementUpdater {
   /** @throws PgcmError `conflict` if this node must not change the record */
   async #read(signal: AbortSignal): Promise<ReadRecord> {
     const { seen, store, self } = this.#options;
-    // First read which version of the record this node has already seen. Only then read the record in etcd. In the
-    // opposite order, this node could see a newer record between the two reads. Then pgcm would wrongly conclude that
-    // etcd was restored from a backup.
+    // Each node stores the newest version of the record that it has seen, to detect a restored etcd backup. Read this
+    // local version first, and the record in etcd second. In the opposite order, this node could see a newer record
+    // between the two reads. Then pgcm would wrongly conclude that etcd was restored from a backup.
     const highest = await seen(signal);
     const reading = await store.read(signal);
     const { identity } = this.#session;
@@ -176,8 +179,9 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Removes standbys, or completes a change that was interrupted. Writes the record first, even if only its counter
-   * changes. Without this write, an earlier write could reach etcd late, and add a removed standby again.
+   * Removes standbys, or completes a change that was interrupted. Always writes the record first, even if its list of
+   * members stays the same. The new etcd revision makes any delayed earlier write fail. Such a write could otherwise
+   * add a removed standby again.
    */
   async #shrink(read: ReadRecord, { standbys }: Plan, signal: AbortSignal): Promise<void> {
     await this.#write(read, this.#kept(read, standbys), signal);
@@ -267,7 +271,7 @@ export class EntitlementUpdater {
     return new Map(names.map((name) => [name, record.entitled.get(name) ?? 0n]));
   }
 
-  /** @throws PgcmError `conflict`, `in-doubt`. After such an error, the next plan writes the record again. */
+  /** @throws PgcmError `conflict`, `in-doubt`. After such an error, the next `turn()` writes the record again. */
   async #write(
     { record, revision }: ReadRecord,
     entitled: ReadonlyMap<string, bigint>,

@@ -57,7 +57,10 @@ const END_WALSENDER = `
   SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_activity
   WHERE pid = $1 AND backend_start::text = $2 AND backend_type = 'walsender'`;
 
-/** See ReplicationSession. Callers send one query at a time. */
+/**
+ * The connection through which pgcm changes synchronous_standby_names, under NAMES_LOCK. Callers send one query at a
+ * time.
+ */
 export class LockedSession implements ReplicationSession {
   readonly #options: PostgresOptions;
   readonly #connection: Connection;

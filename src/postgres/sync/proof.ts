@@ -54,8 +54,8 @@ export async function settle(
 
 /**
  * Releases the waiting commits. Call this after a list of names has replaced the barrier. A walsender releases commits
- * only when its standby replies. A standby that has all WAL replies only every wal_receiver_status_interval. So when
- * all walsenders use the list, this function writes a WAL record that the standbys have to acknowledge.
+ * only when its standby replies, and an idle standby replies only every wal_receiver_status_interval. So this function
+ * waits until the walsenders have loaded the list, and then writes a WAL record to force a reply.
  */
 export async function goOn(
   session: ReplicationSession,
@@ -73,9 +73,10 @@ export async function goOn(
  * Proves that these standbys have every acknowledged commit. Call this only while the barrier is set and contains these
  * standbys.
  *
- * The function commits a test row. This commit has to wait. When the standbys have flushed this row, the function
- * commits a second row. When the standbys have flushed the second row as well, both commits must still be waiting. This
- * proves that no walsender can still release a commit.
+ * The function commits a test row: a small transaction that writes WAL but changes no table. The barrier must block
+ * this commit. When the standbys have flushed this row, the function commits a second row. When the standbys have
+ * flushed the second row as well, both commits must still be waiting. This proves that no walsender can still release a
+ * commit.
  *
  * @param isMember whether a walsender really belongs to the member whose name it uses
  * @throws PgcmError `timed-out`, `aborted`, `conflict`, and the errors of the session
@@ -146,7 +147,7 @@ async function untilItWaits(
 
 /**
  * Waits until the standbys have flushed everything that this primary has flushed now. Counts only WAL that this primary
- * has sent, because a standby may also report other WAL (see hasDiverged).
+ * has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

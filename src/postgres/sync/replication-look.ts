@@ -5,7 +5,7 @@ import { settingInMs, textOf, type Connection, type Row } from '../client/connec
 
 /**
  * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
- * pg_stat_replication, which also joins the users.
+ * pg_stat_replication, which also joins pg_authid.
  */
 const LOOK = `
   SELECT current_setting('synchronous_standby_names') AS names, pg_current_wal_flush_lsn()::text AS flushed,

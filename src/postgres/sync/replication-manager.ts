@@ -45,7 +45,7 @@ const INTERVAL: Milliseconds = 120;
 /** How often to check whether this node is the primary. This check costs nothing. */
 const WAITING_FOR_ROLE: Milliseconds = 50;
 const IDLE: Milliseconds = 1_000;
-/** After PostgreSQL has ended the session, PostgreSQL needs this time to stop, or to accept a new session. */
+/** The delay before pgcm reconnects after PostgreSQL has closed the session. PostgreSQL may be shutting down. */
 const STOPS_WITHIN: Milliseconds = 250;
 const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 
@@ -122,7 +122,7 @@ export class ReplicationManager implements Service {
 
   #onRecord(reading: EntitlementReading): void {
     const { value } = this.#known;
-    // The watch may report an old record even after this node has written a newer record.
+    // The etcd watch may report an old record even after this node has written a newer record.
     if (reading.kind !== 'missing' && reading.revision < (value?.revision ?? 0n)) return;
     this.#known.set(reading);
     this.#checkConfirmed();
@@ -205,8 +205,8 @@ export class ReplicationManager implements Service {
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',
       );
     } catch (error) {
-      // If PostgreSQL has ended the session, this is no error: it happens in every switchover. Soon, the role of
-      // PostgreSQL shows whether this node is still the primary.
+      // If PostgreSQL has ended the session, this is no error: it happens in every switchover. The next check of the
+      // local PostgreSQL shows whether this node is still the primary.
       if (!session.ended || !this.#manages) throw error;
       this.#manages = false;
       this.#log.leaves(describeError(error));
@@ -217,7 +217,10 @@ export class ReplicationManager implements Service {
     }
   }
 
-  /** Whether another member is being promoted. Its promotion would fail if this manager wrote the record now. */
+  /**
+   * Whether another member is being promoted. That member's next write to etcd requires an unchanged record, so this
+   * manager must not write now.
+   */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
       this.#claimed = claim && { timeline: claim.timeline, since: monotonic() };

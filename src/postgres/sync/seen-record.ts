@@ -9,8 +9,9 @@ import { makeFolder, replaceDurably } from '../server/files.js';
 
 /**
  * The record in etcd says who may be promoted. Each node remembers the newest version of this record that it has seen,
- * in the file `highest`. The file has one line: SYSTEM TIMELINE COUNTER. `seenRecord` returns a function that reads
- * this file. The function returns undefined if the file is missing or empty.
+ * in the file `highest`. This reveals when etcd was restored from an old backup. The file has one line: SYSTEM TIMELINE
+ * COUNTER. `seenRecord` returns a function that reads this file. The function returns undefined if the file is missing
+ * or empty.
  * @throws PgcmError `unavailable`, `invalid-answer`
  */
 export function seenRecord(

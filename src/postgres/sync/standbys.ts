@@ -9,8 +9,8 @@ import { backoffDelay } from '../../util/retry.js';
 const CATCHES_UP_WITHIN: Milliseconds = 1_000;
 
 /**
- * In bytes. A standby with more lag than this cannot be added to the list of promotion candidates yet. While pgcm adds
- * a standby, commits wait until this standby has every acknowledged commit.
+ * The maximum lag, in bytes, at which pgcm makes a standby synchronous and eligible for promotion. During that change,
+ * commits wait until the standby has caught up, so the lag must be small.
  */
 const MOST_LAG = 16n * 1_024n ** 2n;
 
@@ -23,7 +23,7 @@ interface Failures {
   readonly notBefore: Milliseconds;
 }
 
-/** Tracks which standbys stream, and which of them can be added to the record of who may be promoted. */
+/** Tracks which standbys stream, and which of them can be added to the list of promotion candidates in etcd. */
 export class Standbys {
   readonly #self: string;
   readonly #addressOf: (member: string) => Address | undefined;
@@ -93,8 +93,8 @@ export class Standbys {
   }
 
   /**
-   * Why this standby cannot be added. Its name alone proves nothing, because a copied data directory contains the name
-   * of another member.
+   * Why this standby cannot be added. Its application_name alone proves nothing, because a copy of another member's
+   * data directory would connect with that member's name.
    */
   #whyUnfit(walsender: Walsender, { walsenders }: ReplicationLook): string | undefined {
     const { name, address, slot } = walsender;

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
  * frozen or cut off.
  */
 const SILENT: Milliseconds = 2_000;
-/** A standby that lacks WAL counts as silent only if it has lacked WAL for this long. */
+/** SILENT applies only after the standby has been behind the primary for this long. An idle standby replies rarely. */
 const OUTSTANDING: Milliseconds = 1_500;
 
 /**

@@ -39,9 +39,8 @@ const BACKOFF: Backoff = { min: 1_000, max: 60_000 };
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
- * PgBouncer gets a new primary address first. The config files of other programs (outputs) wait for PgBouncer, but no
- * longer than this. In a switchover, clients wait for PgBouncer, and the commands of an output would slow PgBouncer
- * down.
+ * When the primary changes, pgcm updates PgBouncer first, because clients are waiting for it. The config files of other
+ * programs (outputs) are delayed by at most this time, so that their reload commands do not slow PgBouncer down.
  */
 const PGBOUNCER_HEAD_START: Milliseconds = 300;
 

@@ -42,7 +42,7 @@ export class TemplatedOutput implements Output {
     // If this attempt fails, pgcm does not know which text the file contains.
     this.#applied = undefined;
     const attributes = { ...(this.#owner ??= await findOwner(owner, timeout, signal)), mode };
-    // Twice the timeout: once for the disk, and once for the check.
+    // Twice the timeout: once for writing the file, and once for the `check` command.
     const outcome = await runWithDeadline(`writing ${file}`, 2 * timeout, signal, (within) =>
       writeConfigFile(file, text, within, {
         attributes,

@@ -69,15 +69,16 @@ const LOOK_INTERVAL: Milliseconds = 200;
 const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
- * The time limit for finding out whether the holder of the lock is alive. The older tool pgsql-cluster-manager holds
- * the lock with a lease of 60 s, which pgcm has to observe for 30 s.
+ * The time limit for finding out whether the holder of the lock is alive. A live holder renews its etcd lease.
+ * pgsql-cluster-manager, the predecessor of pgcm, uses a lease of 60 s. pgcm must watch such a lease for 30 s to see
+ * whether it is renewed.
  */
 const LONGEST_LOOK: Milliseconds = 45_000;
 
 /**
- * Removes what dead failovers have left behind. For each dead run, pgcm takes the lock with the id of that run. Then
- * pgcm does the clean-up that the run could not do. A run that was only frozen has lost its lock, so it can do no more
- * harm.
+ * Removes the locks, pauses and move requests that were left by runs of `pgcm failover` that died. For each dead run,
+ * pgcm takes the failover lock with the id of that run, and cleans up on its behalf. If the run was only frozen and
+ * wakes up, it can do no harm, because it has lost the lock.
  *
  * @returns what could not be removed; empty if everything was removed
  * @throws PgcmError `refused` if a failover is running. In that case, the clean-up stops and changes nothing more.
@@ -130,7 +131,7 @@ function runsIn(facts: Facts): readonly string[] {
 /**
  * Removes the failover lock if its holder is dead. The lock may then pass to another dead run that was queued for it.
  * So this is repeated until nobody holds the lock.
- * @returns the ids of the dead runs that have stored an id
+ * @returns the ids of the dead runs. A run is left out if its lock contains no id.
  * @throws PgcmError `refused` if a run is alive
  */
 async function removeDeadLocks(
@@ -211,7 +212,7 @@ async function acquire(
   }
 }
 
-/** An interrupt does not end this call, because the lock would then stay until its lease ends. */
+/** Releases the lock even after Ctrl-C. Otherwise the lock would stay until its lease expires. */
 async function release({ say }: CleanupContext, held: HeldLock): Promise<void> {
   try {
     const never = new AbortController().signal;

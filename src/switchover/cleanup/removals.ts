@@ -112,10 +112,10 @@ async function waitUntilRunning(
 }
 
 /**
- * A dead run may have asked the cluster manager to move the primary. This function removes that request from the
- * cluster manager. `mandate` contains the id of the run. Any node that answers can remove the request.
- * @returns false if the primary may still be moved. Then clients must stay paused. If no node answers and no request is
- * known, the result is true. So an administrator can end an endless pause even while every supervise is down.
+ * A run of `pgcm failover` that died may have asked the cluster manager to move the primary. This function removes that
+ * request from the cluster manager. `mandate` contains the id of the run. Any node that answers can remove the request.
+ * @returns false if the primary may still be moved. Then clients must stay paused. Returns true if no node answers and
+ * no request is known. This lets an administrator release the clients even while `pgcm supervise` is down on all nodes.
  */
 export async function removeMove(
   { options, say }: CleanupContext,

@@ -16,8 +16,8 @@ export const lock: Step<SwitchoverContext> = {
   async run(context, signal) {
     const { log, holder, options } = context;
     log.info(events.etcdLockAcquire, { id: holder.id }, 'waiting for the failover lock in etcd');
-    // Do not use runWithDeadline here, because it does not wait for the end of its work. An interrupted run must leave
-    // the queue for the lock before the process ends.
+    // Do not use runWithDeadline here: after Ctrl-C, it would return without waiting for acquire(). But acquire() must
+    // remove this run from the queue for the lock before the process ends.
     context.held = await acquire(context, signal);
     log.info(events.etcdLockAcquired, { revision: context.held.revision });
     stopWhenLost(context, context.held);

@@ -50,8 +50,8 @@ async function move(context: SwitchoverContext): Promise<void> {
 }
 
 /**
- * The nodes must answer the request within moveTimeout. After that, pgcm may need the same time again to find out
- * whether the move has begun.
+ * The nodes must answer the request to move the primary within moveTimeout. After that, pgcm may need the same time
+ * again to find out whether the move has begun.
  */
 function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
   return 2 * moveTimeout;
@@ -67,7 +67,7 @@ const refusals = [
   'lock-lost',
 ] as const;
 
-/** If a node does not answer within this time, pgcm also asks the next node, because clients wait. */
+/** If a node does not answer within this time, pgcm also asks the next node, to keep the pause short. */
 const HEAD_START: Milliseconds = 1_000;
 
 /** If less time than this remains, pgcm asks no further node, because the answer would come too late. */
@@ -82,13 +82,12 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 }
 
 /**
- * Requests the move in a cluster in which `pgcm supervise` does not run on the database hosts. There, each supervise
- * handles requests for all members. If a supervise does not answer, pgcm asks the next supervise, or the same supervise
- * after its restart. Repeating the request is safe, because the cluster manager knows whether it already has the
- * request.
+ * Requests the move if `pgcm supervise` runs outside the database hosts. In such a cluster, each supervise process
+ * serves all members. If one process does not answer, pgcm tries the next one, or retries until the process is back.
+ * Repeating the request is safe, because the cluster manager knows whether it already has the request.
  *
- * A supervise that did not answer may have sent the request to the cluster manager. Then another supervise may see no
- * primary, because the move has begun. In that case, pgcm waits until the target is the primary.
+ * A process that did not answer may still have sent the request to the cluster manager. Then the next process may see
+ * no primary, because the move has begun. In that case, pgcm waits until the target is the primary.
  */
 async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<Located> {
   const { log, options } = context;

@@ -25,8 +25,8 @@ const GRACE: Milliseconds = 2_000;
 
 /**
  * Pauses the PgBouncers. During a pause, PgBouncer lets open transactions finish, but makes new transactions wait. A
- * registered proxy pauses its PgBouncers when it sees the request in etcd. On a node without a proxy, supervise pauses
- * the PgBouncers. pgcm asks supervise for this through the failover API.
+ * registered proxy pauses its PgBouncers when it sees the request in etcd. On a node without a proxy, this step calls
+ * the failover API of `pgcm supervise`, which then pauses the PgBouncers.
  */
 export const pause: Step<SwitchoverContext> = {
   name: 'pause',
@@ -129,7 +129,7 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
   };
 }
 
-/** @throws PgcmError `refused` if no primary is published. Then it is not known to which server clients are sent. */
+/** @throws PgcmError `refused` if etcd has no valid address of the primary */
 async function publishedRoute(
   { watched, routes, options }: SwitchoverContext,
   signal: AbortSignal,
@@ -199,8 +199,9 @@ async function pauseNode(
 const MOVE_TAKES: Milliseconds = 3_000;
 
 /**
- * Checks right before the move that all clients still wait, and that the pause lasts long enough. A supervise or proxy
- * that was restarted has released its clients. If pgcm was frozen for some time, the pause may be almost over.
+ * Checks right before the move that all clients still wait, and that the pause lasts long enough. A restart of `pgcm
+ * supervise` or `pgcm proxy` would have ended the pause on that host. If pgcm was frozen for some time, the pause may
+ * be almost over.
  * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary was not moved yet, so the run
  * can be undone.
  */
@@ -235,7 +236,7 @@ function requireProxiesPaused({ watched, holder }: SwitchoverContext, pausing: P
   const waiting = new Set(
     listed.filter(({ pause }) => pause.kind === 'paused' && pause.request === holder.id).map(({ id }) => id),
   );
-  // A proxy that is not listed has probably stopped. A proxy that stops releases its clients.
+  // A proxy that is not listed has probably stopped. In that case, it has resumed its clients.
   const running = [...pausing.proxies].filter((id) => !waiting.has(id));
   if (running.length === 0) return;
   throw new PgcmError(

@@ -7,12 +7,12 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, insist, mandateOf } from '../nodes.js';
 import { bounded, type Step } from '../pipeline.js';
 
-/** Added to rejoin-timeout. This leaves time for the answer of the node and for a restart of its supervise. */
+/** Added to rejoin-timeout. It lets the old primary answer even if `pgcm supervise` restarts there. */
 const GRACE: Milliseconds = 3_000;
 
 /**
  * Waits until the old primary is a standby that receives WAL. If its PostgreSQL is down, pgcm asks the cluster manager
- * to start PostgreSQL, but only if the data did not diverge.
+ * to start PostgreSQL, but only if its WAL has not diverged from the WAL of the new primary.
  */
 export const rejoin: Step<SwitchoverContext> = bounded({
   name: reportedSteps.rejoin,

@@ -58,8 +58,8 @@ async function routeForClients(
   const { move } = context;
   if (move.kind === 'not-begun') return undefined;
   if (move.kind === 'done') return move.route;
-  // The move failed half-way, so the published route is perhaps wrong. Before clients continue, pgcm has to find the
-  // node that accepts writes.
+  // The move failed half-way, so the address of the primary in etcd may be wrong. Before clients continue, pgcm has to
+  // find the node that accepts writes.
   const writable = await settledNode(context, signal);
   context.writable = writable;
   const address = addressFor(context, writable, from.address);
@@ -73,7 +73,7 @@ async function routeForClients(
 
 /**
  * Finds the node at which clients can continue. The cluster manager may still demote the old primary. So clients return
- * to the old primary only after pgcm has withdrawn the move.
+ * to the old primary only after pgcm has cancelled its request to move the primary.
  */
 async function settledNode(context: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const first = await writableNode(context, signal);

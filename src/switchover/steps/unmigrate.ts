@@ -17,7 +17,7 @@ const RETRY_INTERVAL: Milliseconds = 200;
 export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',
   describe: () => 'remove the request to move the primary from the cluster manager',
-  // A node that is down uses up its whole moveTimeout.
+  // The nodes are asked one after another, and each node that is down costs a full moveTimeout.
   timeout: ({ options, apis }) => options.moveTimeout * apis.length,
   async run(context, signal) {
     if (context.move.kind === 'not-begun') return;
@@ -26,7 +26,7 @@ export const unmigrate: Undo<SwitchoverContext> = {
       {},
       'asking the cluster manager to remove the request to move the primary',
     );
-    // The old primary may have failed, so the target is asked first.
+    // The old primary may have failed, so pgcm first asks the node that was chosen as the new primary.
     const by = await removeThrough(context, apisFirst(context, planOf(context).target), signal);
     await verify(context, by, signal);
   },

@@ -95,7 +95,7 @@ export class Writer {
       ...place,
       user: 'app',
       database: 'app',
-      // PgBouncer can let new clients wait for a long time. So connecting to PgBouncer has a longer time limit.
+      // A client with a single host uses PgBouncer, which may hold new connections during a failover. So wait longer.
       connectionTimeoutMillis: this.target.hosts.length > 1 ? connectTimeoutMs : this.target.timeoutMs,
       query_timeout: this.target.timeoutMs,
     });

@@ -52,6 +52,11 @@ export async function waitForCopy(
   await until('waiting for the copy of the data', 24 * 3_600_000, streams, LOOK, signal);
 }
 
+/** Keeps the next statements out of the log of PostgreSQL, and stores their passwords as SCRAM hashes. */
+const PROTECT_PASSWORDS = `
+  SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
+  SET password_encryption = 'scram-sha-256';`;
+
 /**
  * Creates the roles for applications and for `pgcm proxy`. Also creates the function pgcm.clients, which selects the
  * roles whose password hashes are copied to PgBouncer. You can change that function.
@@ -62,14 +67,16 @@ export async function createRoles(
 ): Promise<void> {
   const create = (role: string, password: string): string => `
     DO $$ BEGIN
-      IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '${role}') THEN CREATE ROLE ${role} LOGIN; END IF;
-    END $$;
-    ALTER ROLE ${role} PASSWORD '${password}';`;
+      IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '${role}') THEN
+        CREATE ROLE ${role} LOGIN PASSWORD '${password}';
+      END IF;
+    END $$;`;
   await sql(
     system,
     port,
-    `SET log_statement = none; SET password_encryption = 'scram-sha-256';
+    `${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
+    ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
     CREATE OR REPLACE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
       LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
       AS $$ SELECT rolname, rolpassword FROM pg_authid
@@ -80,7 +87,8 @@ export async function createRoles(
     GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`,
   );
   if ((await sql(system, port, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
-  await sql(system, port, `SET log_statement = none; ${create('app', passwords.app)}`);
+  // An existing role app keeps its password, because applications may use it.
+  await sql(system, port, `${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
   await sql(system, port, 'CREATE DATABASE app OWNER app');
 }
 

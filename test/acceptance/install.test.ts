@@ -192,7 +192,8 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     await hosts.up('pg01', readmeHosts.pg01);
     await hosts.copy(file, 'pg01', '/root/pgcm.deb');
     await hosts.check('pg01', 'apt-get install --yes postgresql', long);
-    const create = `create role shop login password 'secret'; create table ours (id int); insert into ours values (7)`;
+    // pgcm would also create a role with the name app. The existing role must keep its password.
+    const create = `create role app login password 'secret'; create table ours (id int); insert into ours values (7)`;
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${create}"`);
     const data = (await hosts.check('pg01', `${asPostgres} psql -XAtqc 'show data_directory'`)).trim();
     await hosts.check('pg01', 'apt-get install --yes ./pgcm.deb', long);
@@ -222,7 +223,7 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
       /Our CA/,
     );
     await hosts.check('pg01', 'pgcm failover');
-    const login = `PGPASSWORD=secret psql -XAtqc 'select count(*) from pg_stat_replication' 'host=localhost port=6432 dbname=postgres user=shop'`;
+    const login = `PGPASSWORD=secret psql -XAtqc 'select count(*) from pg_stat_replication' 'host=localhost port=6432 dbname=postgres user=app'`;
     assert.equal((await hosts.check('pg01', login)).trim(), '1');
     assert.equal((await hosts.check('pg02', `${asPostgres} psql -XAtqc 'table ours'`)).trim(), '7');
   } finally {

@@ -10,10 +10,10 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
       : state === 'missing'
         ? 'this member has never seen a record'
         : 'the record is lost, damaged or too old, or belongs to another cluster',
-  local: (states) => `PostgreSQL here: ${states.map((state) => localTexts[state]).join(', or ')}`,
+  local: (states) => states.map((state) => localTexts[state]).join(' or '),
   isConfirmed: ([yes]) => `the record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>
-    'etcd has been silent for isolation-timeout, and a standby that may be promoted does not stream from here',
+    'this has lasted for isolation-timeout, and a promotable standby does not stream from this member',
   primary: ([state]) => `the primary ${state === 'works' ? 'works' : 'is lost'}`,
   stream: ([state]) =>
     state === 'differs'
@@ -25,15 +25,15 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
 };
 
 const localTexts: Readonly<Record<View['local'], string>> = {
-  empty: 'no data',
-  vanished: 'its data has disappeared',
-  foreign: 'data of another cluster',
-  unfinished: 'an interrupted copy or repair',
-  remains: 'its main process is gone, but other processes are left',
-  stopped: 'stopped',
-  starting: 'starting',
-  standby: 'standby',
-  primary: 'primary',
+  empty: 'this member has no data',
+  vanished: 'the local data has disappeared',
+  foreign: 'the local data belongs to another cluster',
+  unfinished: 'its data is incomplete',
+  remains: 'the postmaster is gone, but other processes are left',
+  stopped: 'PostgreSQL is stopped',
+  starting: 'PostgreSQL is starting',
+  standby: 'PostgreSQL runs as a standby',
+  primary: 'PostgreSQL runs as a primary',
 };
 
 /** Puts the current decision table into `document`, the text of docs/native.md. */
@@ -48,5 +48,5 @@ function describe(when: Decision['when']): string {
     const words = conditions[name] as (values: readonly unknown[]) => string;
     return words(Array.isArray(value) ? value : [value]);
   });
-  return texts.length === 0 ? 'anything else' : texts.join('; ');
+  return texts.length === 0 ? 'anything else' : texts.join(',<br>**and** ');
 }

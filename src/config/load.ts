@@ -124,8 +124,7 @@ function uses(command: CommandName | undefined, name: OptionName): boolean {
 }
 
 /**
- * Reports a password and a password file from the same source (for example, both as flags), because pgcm cannot know
- * which one is meant.
+ * Reports an error if one source, such as the flags, sets both a password and its password file.
  */
 function bothGiven(
   values: Readonly<Record<string, unknown>>,

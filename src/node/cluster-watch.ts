@@ -30,8 +30,8 @@ export class ClusterWatch {
   }
 
   /**
-   * The newest view. Undefined if this view is older than `age`, if a later attempt has failed, or if there is no view
-   * yet.
+   * The newest view. Undefined if this view is older than `age`, if the last query to the cluster manager has
+   * failed, or if there is no view yet.
    */
   recent(age: Milliseconds): ClusterView | undefined {
     const newest = this.#newest;

@@ -66,6 +66,6 @@ describe('proxies, while nothing changes', () => {
       `the proxies sent ${work.watchMessages} messages to check their watches, but about ${signs} are expected`,
     );
     const watched = after.map((one) => sumOf(one, 'etcd_debugging_mvcc_watch_stream_total'));
-    assert.deepEqual(watched, [proxies + 0]);
+    assert.deepEqual(watched, [proxies]);
   });
 });

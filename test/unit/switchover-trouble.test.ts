@@ -33,7 +33,7 @@ describe('a switchover with problems', () => {
     assert.ok(order(other).indexOf('terminate') < order(other).indexOf('pause'));
   });
 
-  it('prints each reason for a refusal once, and says if --force overrides all of them', async () => {
+  it('prints each reason for a refusal once, and says whether --force would override them all', async () => {
     const cluster = new FakeCluster();
     cluster.transactions = [blocker, { ...blocker, pid: 4712 }];
     const text = describeReport(await run(cluster));
@@ -69,12 +69,12 @@ describe('a switchover with problems', () => {
   });
 
   describe('shortly after another failover', () => {
-    /** Overrides the reported state of every standby with `rest`, as long as `tells()` returns true. */
-    const standbys = (cluster: FakeCluster, rest: Partial<Member>, tells: () => boolean): void =>
+    /** While `isActive()` returns true, applies `changes` to the reported state of every standby. */
+    const standbys = (cluster: FakeCluster, changes: Partial<Member>, isActive: () => boolean): void =>
       void cluster.inspections.set('pg01', ({ manager, ...found }) => {
-        if (manager === undefined || !tells()) return { ...found, manager };
+        if (manager === undefined || !isActive()) return { ...found, manager };
         const members = manager.topology.members.map((one) =>
-          one.role === 'standby' ? { ...one, ...rest } : one,
+          one.role === 'standby' ? { ...one, ...changes } : one,
         );
         return { ...found, manager: { ...manager, topology: { ...manager.topology, members } } };
       });
@@ -146,7 +146,7 @@ describe('a switchover with problems', () => {
   });
 
   for (const request of ['checkpoint', 'pause pg02', 'resume pg02', 'rejoin']) {
-    it(`repeats the request '${request}' while a supervise restarts`, async () => {
+    it(`repeats the request '${request}' while pgcm supervise restarts`, async () => {
       const cluster = new FakeCluster();
       let attempts = 0;
       cluster.faults.set(request, () => {

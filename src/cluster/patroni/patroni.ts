@@ -201,7 +201,7 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * With Patroni 3, a standby does not report whether it is streaming. In this case, pgcm looks for the standby in the
+   * With Patroni 3.0.2, a standby does not report whether it is streaming. Then pgcm looks for the standby in the
    * list of walsenders that the primary reports.
    */
   #isReceiving(member: string, { role, replication_state: state }: MemberStatus): boolean {

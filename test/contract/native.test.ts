@@ -76,7 +76,10 @@ describe('a native cluster', () => {
     clusterManagerContract(async () => {
       const primary = await cluster.primary();
       const on = (name: string): ManagerOnHost => managers.get(name) ?? assert.fail();
-      await eventually(async () => (await on(primary.name).look(never)).topology.primary.kind === 'one');
+      // The managers have just started. Each of them learns about the other members through its own watch in etcd.
+      for (const manager of managers.values()) {
+        await eventually(async () => (await manager.look(never)).topology.primary.kind === 'one');
+      }
       return { primary: primary.name, others: cluster.others(primary).map(({ name }) => name), on };
     });
   });

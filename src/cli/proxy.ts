@@ -83,7 +83,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     lookInterval: config['http-address'] === 'off' ? undefined : LOOK_INTERVAL_FOR_ANSWERS,
     onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout']),
   });
-  probe?.watch(() => daemon.hold.onHangUp());
+  probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {
     bindAddress: `unix:${config['proxy-socket']}`,
     access: {},

@@ -101,7 +101,9 @@ export class HoldWatch implements Service {
    * lost their connections, too, and connect again within a few milliseconds. If a login of PgBouncer fails before the
    * PAUSE, these clients get a second error. So the proxy pauses PgBouncer first, and probes the primary afterwards.
    */
-  onHangUp(): void {
+  onHangUp(address: Address): void {
+    // After a switchover, the old primary stops and closes its connections. This says nothing about the new primary.
+    if (address !== this.#followed?.address) return;
     this.#hasHungUp.set(true);
     this.#trouble.now();
   }

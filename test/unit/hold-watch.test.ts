@@ -368,15 +368,23 @@ describe('a proxy that watches for the loss of the primary', () => {
   it('holds clients at once, before the next probe, if the primary closes the probe connection', async () => {
     await restart(60_000, 3_600_000);
     findings.set(old, 'hangs');
-    watch.onHangUp();
+    watch.onHangUp(old);
     await eventually(isHeld);
   });
 
   it('ends the hold after one probe if the probe connection was closed but the primary works', async () => {
     await restart(60_000, 3_600_000);
-    watch.onHangUp();
+    watch.onHangUp(old);
     await eventually(() => pauses.orders.length === 1 && !isHeld());
     assert.equal(watch.state.value.kind, 'none');
+  });
+
+  it('does not pause the clients of the new primary when the old primary closes the probe connection', async () => {
+    routed(next, 2n);
+    await eventually(() => asked.at(-1) === next);
+    watch.onHangUp(old);
+    await asksAgain();
+    assert.deepEqual(pauses.orders, []);
   });
 
   it('tries again if PgBouncer cannot hold the clients, and logs the error once', async () => {

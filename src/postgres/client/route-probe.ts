@@ -35,14 +35,14 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
   #kept: ProbeSession | undefined;
   /** Whether the next probe gets only a part of the timeout. */
   #isUrgent = false;
-  #onEnd: () => void = () => undefined;
+  #onEnd: (address: Address) => void = () => undefined;
 
   constructor(options: PostgresRouteProbeOptions) {
     this.#options = options;
   }
 
   /** @param onEnd called when the server has closed the open connection */
-  watch(onEnd: () => void): void {
+  watch(onEnd: (address: Address) => void): void {
     this.#onEnd = onEnd;
   }
 
@@ -114,7 +114,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
       // Close the connection, so that the next query cannot receive a late answer to this query.
       this.close();
       if (hasCode(error, 'aborted')) throw error;
-      if (!hasCode(error, 'timed-out')) this.#onEnd();
+      if (!hasCode(error, 'timed-out')) this.#onEnd(address);
       return undefined;
     }
   }
@@ -128,7 +128,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
     const session = new ProbeSession(this.#options, address, () => {
       if (this.#kept !== session) return;
       this.#isUrgent = true;
-      this.#onEnd();
+      this.#onEnd(address);
     });
     let keep = false;
     try {

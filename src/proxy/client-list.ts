@@ -43,8 +43,11 @@ export class ClientList implements Service {
   readonly name = 'list of clients';
   readonly #options: ClientListOptions;
   #failures = 0;
-  /** Whether PgBouncer has read the current file. */
-  #isLoaded = false;
+  /**
+   * Whether PgBouncer has read the current file. At first this is true, because the proxy sends RELOAD when it starts.
+   * A needless RELOAD can cause errors for clients: see docs/decisions/0004-login-retry.md.
+   */
+  #isLoaded = true;
 
   constructor(options: ClientListOptions) {
     this.#options = options;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -34,8 +34,30 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
   });
 
+  it('causes no RELOAD after a restart of the proxy if the roles have not changed', async () => {
+    const file = join(folder, 'unchanged.txt');
+    writeFileSync(file, '"pgbouncer" "x"\n');
+    const stop = new AbortController();
+    let [asked, reloads] = [0, 0];
+    const list = new ClientList({
+      ...{ file, bouncers: [new FakeBouncer()], log: new FakeLog() },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => {
+        asked += 1;
+        // The second query shows that the first update is complete.
+        if (asked === 2) stop.abort();
+        return Promise.resolve([]);
+      },
+      afterReload: () => Promise.resolve(void (reloads += 1)),
+    });
+    await list.run(stop.signal);
+    assert.equal(reloads, 0);
+  });
+
   it('stays as it is while the primary does not answer', async () => {
     const file = join(folder, 'other.txt');
+    writeFileSync(file, 'the old list');
     const stop = new AbortController();
     let asked = 0;
     const list = new ClientList({
@@ -52,6 +74,6 @@ describe('the userlist.txt of PgBouncer', () => {
     await eventually(() => asked === 1);
     stop.abort();
     await running;
-    assert.throws(() => readFileSync(file), /ENOENT/);
+    assert.equal(readFileSync(file, 'utf8'), 'the old list');
   });
 });

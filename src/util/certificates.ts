@@ -17,7 +17,7 @@ export interface Pem {
   readonly key?: Buffer | undefined;
 }
 
-/** An empty path: no file. */
+/** The paths of the PEM files. An empty path means that the file is not configured. */
 export type PemPaths = Readonly<Record<keyof Pem, string>>;
 
 /** The time between two checks for new certificates. */
@@ -105,8 +105,10 @@ async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
       : runWithDeadline(`reading ${path}`, READ_TIMEOUT, signal, (on) => readFile(path, { signal: on }));
   const [ca, cert, key] = await Promise.all([read(paths.ca), read(paths.cert), read(paths.key)]);
   const pem = { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) };
-  // Throws if a file is invalid, or if the key does not match the certificate.
+  // Throws if the certificate or the key is invalid, or if they do not match.
   createSecureContext(pem);
+  // createSecureContext accepts an invalid CA file, but this constructor throws.
+  if (ca !== undefined) new X509Certificate(ca);
   return pem;
 }
 

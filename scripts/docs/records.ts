@@ -90,7 +90,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/entitlement',
     about:
       'This key exists only if pgcm runs PostgreSQL. `pgcm supervise` on the node of the primary writes ' +
-      'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit or delete ' +
+      'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
       'this key by hand. Without this key, no member is promoted. If the key is lost, create a new record with `pgcm adopt`.',
     record: entitlement,
   },

@@ -70,7 +70,7 @@ function build(loud) {
     removeStale(typescript);
     const bundled = node([inRepository('scripts', 'lib', 'bundle.mjs')]);
     if (bundled !== 0)
-      throw new Problem(`the code could not be put together: rolldown ended with status ${bundled}`);
+      throw new Problem(`the code could not be bundled: rolldown ended with status ${bundled}`);
     writeFileSync(stamp, wanted);
     giveToOwner(inRepository('dist'));
   });

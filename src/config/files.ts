@@ -47,9 +47,8 @@ export async function useFiles(
 }
 
 /**
- * Whether pgcm reads the password from the file. pgcm does so if only the file is set. If the password is also set
- * directly, flags override environment variables, which override the configuration file. For example, a password file
- * that is given as a flag overrides a password from an environment variable.
+ * Whether pgcm uses the password file. If both a password and a password file are set, the stronger source wins: first
+ * flags, then environment variables, then the configuration file.
  */
 function winsOver({ values, origins: from }: Draft, file: OptionName, direct: OptionName): boolean {
   return values[direct] === '' || rank(from.get(file)) > rank(from.get(direct));

@@ -131,7 +131,7 @@ export async function removeHost(given: Departure): Promise<void> {
   }
   await requireOtherPrimary(
     given,
-    'No other member has replaced it. Start this host, or choose another primary: pgcm adopt',
+    'No other member has replaced it. Start this host, or see "All members that may be promoted are lost" in docs/troubleshooting.md',
   );
   await forget(given);
 }

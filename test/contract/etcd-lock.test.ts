@@ -51,8 +51,8 @@ describe('the failover lock', () => {
   }
 
   /**
-   * Simulates pgsql-cluster-manager, the predecessor of pgcm, with `etcdctl lock`. Both use the mutex of etcd's Go
-   * client.
+   * Simulates pgsql-cluster-manager, the predecessor of pgcm, with `etcdctl lock`. pgsql-cluster-manager and etcdctl
+   * both use the mutex of etcd's Go client.
    */
   function original(key = '/master'): Program {
     const program = new Program('etcdctl', [

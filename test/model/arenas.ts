@@ -39,7 +39,7 @@ const small = { members: 2, standbys: 1, commits: 1, timelines: 2, strict: false
 
 export const arenas = {
   pair: {
-    about: 'two members, with all faults of processes, connections and etcd',
+    about: 'two members, with faults of processes and connections, and unanswered writes to etcd',
     bounds: {
       ...small,
       faults: {
@@ -131,7 +131,8 @@ export const arenas = {
     limits: { states: 60_000, depth: Infinity },
   },
   'native-pair': {
-    about: 'two members without Pacemaker, with all faults of processes, connections and etcd',
+    about:
+      'two members without Pacemaker, with faults of processes and connections, and unanswered writes to etcd',
     bounds: {
       ...small,
       faults: {

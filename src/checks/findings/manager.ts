@@ -116,7 +116,7 @@ export function entitlementFindings(facts: Facts): readonly Finding[] {
       'nobody-entitled',
       '',
       text,
-      'start one of these members; if their disks are lost, run on another member: pgcm adopt NODE',
+      'start one of these members; if their disks are lost, see "All members that may be promoted are lost" in docs/troubleshooting.md',
     ),
   ];
 }

@@ -19,8 +19,8 @@ const TTL: Milliseconds = 10_000;
 const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
- * The failover lock, which allows only one switchover at a time. Its keys begin with the value of
- * etcd-postgres-master-key. pgcm's predecessor pgsql-cluster-manager uses the same keys, so it cannot run a failover
+ * The failover lock, which allows only one switchover at a time. The option etcd-postgres-master-key sets the
+ * prefix of its keys. pgcm's predecessor pgsql-cluster-manager uses the same keys, so it cannot run a failover
  * during a switchover of pgcm, and vice versa. See lock-key.ts.
  */
 export class EtcdFailoverLock implements FailoverLock {
@@ -57,7 +57,7 @@ export class EtcdFailoverLock implements FailoverLock {
 
   async #acquireWith(lease: Lease, holder: LockHolder, signal: AbortSignal): Promise<HeldLock> {
     const key = lockKey(this.#masterKey, lease.id);
-    // Nobody else writes this key. So if the key exists at the second attempt, the first attempt has succeeded.
+    // repeatableTxn tries again if etcd's answer is lost. If the key exists by then, the first attempt has written it.
     await this.#etcd.repeatableTxn(
       {
         compare: [{ key, createRevision: 0n }],
@@ -127,7 +127,7 @@ export class EtcdFailoverLock implements FailoverLock {
     );
   }
 
-  /** Leaves the queue. @returns the error. If the key could not be deleted, the message says that, too. */
+  /** Leaves the queue. @returns `error`, for the caller to throw. A failed deletion is added to its message. */
   async #giveUp(lease: Lease, error: unknown): Promise<unknown> {
     try {
       // Do not use the caller's signal here, because it is probably aborted. The client has its own deadline.

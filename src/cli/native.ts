@@ -17,7 +17,7 @@ import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
-import { ifExists, makeFolder, replaceDurably } from '../postgres/server/files.js';
+import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
 import { ownAddresses } from '../setup/host.js';
@@ -25,6 +25,7 @@ import { PostgresServer } from '../postgres/server/server.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
 import { seenRecord, storeSeenRecord } from '../postgres/sync/seen-record.js';
 import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
+import { ifExists } from '../util/if-exists.js';
 import { replicationOptions } from './local-postgres.js';
 import { coordinationStore, entitlementStore } from './parts.js';
 

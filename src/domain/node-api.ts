@@ -82,7 +82,7 @@ export interface NodeService {
    * commit.
    */
   migrate(member: string | undefined, mandate: Mandate | undefined, signal: AbortSignal): Promise<Located>;
-  /** Cancels the move of this switchover. If `mandate` is undefined, cancels all moves that pgcm has requested. */
+  /** Cancels one switchover's request to move the primary. Without `mandate`, cancels all such requests of pgcm. */
   unmigrate(mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /** @param wait if PostgreSQL is in recovery, wait this long for its promotion */
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;

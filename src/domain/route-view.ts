@@ -33,7 +33,7 @@ export interface RouteView {
         readonly state: 'up' | 'lost';
       }
     | undefined;
-  /** One log message for each member that was left out because its name or address is unsafe or not allowed. */
+  /** Members with an unsafe or forbidden name or address are left out. This list has a log message for each. */
   readonly refused: readonly string[];
 }
 

@@ -65,8 +65,9 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** The last primary that the cluster manager showed. */
   #lastPrimary: string | undefined;
   #writtenAt: Milliseconds = 0;
-  /** Only with `isRemote`: when the published member states became wrong, and when this process last corrected them. */
+  /** Since when the member states in etcd are outdated. Used only if the members run on other hosts. */
   #membersDifferSince: Milliseconds | undefined;
+  /** When this process last corrected those states. */
   #membersWrittenAt: Milliseconds = -Infinity;
 
   constructor(options: TopologyPublisherOptions) {

@@ -4,6 +4,7 @@ import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { exec } from '../util/exec.js';
+import { ifExists } from '../util/if-exists.js';
 
 /** Who may read a file. */
 export interface Access {
@@ -56,7 +57,7 @@ export class System {
 
   /** Undefined if the file does not exist. */
   async read(path: string): Promise<string | undefined> {
-    return readFile(path, 'utf8').catch(ignoreMissing);
+    return ifExists(readFile(path, 'utf8'));
   }
 
   /** Writes a file, unless it exists. An administrator may have changed it since an earlier run. */
@@ -111,13 +112,8 @@ export class System {
   }
 }
 
-function ignoreMissing(error: unknown): undefined {
-  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
-  throw error;
-}
-
 async function isLink(path: string): Promise<boolean> {
-  return (await lstat(path).catch(ignoreMissing))?.isSymbolicLink() === true;
+  return (await ifExists(lstat(path)))?.isSymbolicLink() === true;
 }
 
 function command(

@@ -26,7 +26,7 @@ const STARTS_WITHIN: Milliseconds = 20_000;
 /** After a failed promotion, Pacemaker has this time to promote another member. */
 const OTHERS_FIRST: Milliseconds = 5_000;
 
-/** pgcm tells Pacemaker that a standby is disconnected only after it has not streamed for this time. */
+/** When a standby stops streaming, pgcm waits this long before it tells Pacemaker. */
 const STREAMS_SOON: Milliseconds = 10_000;
 
 /** How often to try to create the first record in etcd. The record lists the members that may be promoted. */

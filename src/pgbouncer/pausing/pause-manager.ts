@@ -213,8 +213,8 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Call this after a RELOAD. PgBouncer then tries the new address immediately, even if a login to the old address has
-   * just failed. During a pause, this method does nothing, because ending the pause has the same effect.
+   * Call this after a RELOAD. It shortens server_login_retry, so that PgBouncer soon tries the new address. During a
+   * pause, it does nothing, because pgcm shortens the setting when the pause ends.
    */
   async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     if (!this.paused) await this.#executor.shortenAfterReload(bouncer, signal);

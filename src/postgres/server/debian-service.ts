@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
-import { ifExists } from './files.js';
+import { ifExists } from '../../util/if-exists.js';
 import type { ServerOptions } from './options.js';
 
 /**

@@ -1,5 +1,6 @@
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { ifExists } from '../../util/if-exists.js';
 
 /**
  * Replaces the content of a file, or creates the file. Only the owner can read the file. After a crash or a power
@@ -44,12 +45,4 @@ export async function syncFolder(path: string): Promise<void> {
   } finally {
     await folder.close();
   }
-}
-
-/** Returns the result of `work`, or undefined if the file or folder does not exist. Throws all other errors. */
-export async function ifExists<T>(work: Promise<T>): Promise<T | undefined> {
-  return work.catch((error: unknown) => {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
-    throw error;
-  });
 }

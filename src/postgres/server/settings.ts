@@ -4,8 +4,9 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Upstream } from '../../domain/server.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Connection } from '../client/connection.js';
+import { ifExists } from '../../util/if-exists.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
-import { ifExists, replaceDurably } from './files.js';
+import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 
 export type Settings = Readonly<Record<string, string>>;

@@ -1,7 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { LostData } from '../../domain/server.js';
-import { ifExists, makeFolder, removeDurably, replaceDurably } from './files.js';
+import { ifExists } from '../../util/if-exists.js';
+import { makeFolder, removeDurably, replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import type { DataProcess } from './processes.js';
 

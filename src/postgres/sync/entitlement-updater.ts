@@ -73,7 +73,7 @@ export class EntitlementUpdater {
 
   /**
    * Checks the walsenders once, and adds or removes standbys if necessary.
-   * @returns whether another change may be due immediately
+   * @returns true if the caller should check again at once, because another change may be needed
    */
   async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
     const { log } = this.#options;

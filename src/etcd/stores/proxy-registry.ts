@@ -33,7 +33,7 @@ const pause = z
   .discriminatedUnion('kind', [
     z.object({ kind: kind('running', 'No switchover makes the clients of this proxy wait.') }),
     z.object({
-      kind: kind('paused', 'All clients of this proxy wait.'),
+      kind: kind('paused', 'This proxy has paused all databases that point to the primary.'),
       request: id('The id of the switchover.'),
     }),
     z.object({
@@ -179,7 +179,7 @@ export interface ProxyIdentity {
 }
 
 /**
- * The registration of this proxy. It also adds the proxy to the list of all proxies that have ever registered.
+ * The registration of this proxy. It also adds the proxy to the list of known proxies.
  * @throws PgcmError `usage` for an id that cannot be part of a key
  */
 export function proxyRegistration(

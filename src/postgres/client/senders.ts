@@ -7,8 +7,8 @@ import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
- * is busy. pgcm adds wal_writer_delay to this time, because the primary may send the record only after
- * wal_writer_delay.
+ * is busy. pgcm adds wal_writer_delay to this time, because the primary can take that long to flush and send the
+ * record.
  */
 const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
@@ -82,7 +82,8 @@ export async function inspectSenders(
   const settings = await readSettings(connection);
   const before = await look(connection);
   if (inRecovery || !before.some(({ standby }) => standby) || settings.statusInterval === 0) {
-    // With wal_receiver_status_interval = 0, a standby acknowledges no records, so a test record would show nothing.
+    // With wal_receiver_status_interval = 0, a standby sends no regular replies, so pgcm skips the test. pgcm assumes
+    // that the standbys have the same setting as this server.
     return before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
   }
   await connection.query(WRITE_A_RECORD);

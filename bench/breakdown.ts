@@ -1,6 +1,6 @@
 /**
- * Uses the logs of `pgcm failover` and of the daemons to show why clients wait during a switchover. Pure
- * functions.
+ * Uses the logs of `pgcm failover` and of the daemons to show why clients wait during a switchover. The functions in
+ * this file have no side effects.
  */
 import { onMachineClock } from './clock.js';
 import type { DaemonLine } from './daemon-logs.js';
@@ -124,7 +124,7 @@ export function events(result: SwitchResult): string[] {
 const common = new Set(['ts', 'level', 'event', 'msg', 'id']);
 const longestDetail = 140;
 
-/** The fields of a log line, as text. Leaves out the fields in `common`. Cuts a long text. */
+/** The fields of a log line, as text. Omits the fields that are listed in `common`, and truncates a long result. */
 export function details(fields: Readonly<Record<string, unknown>>): string {
   const own = Object.entries(fields).filter(([name]) => !common.has(name));
   const text = own.map(

@@ -15,8 +15,8 @@ const step = 100;
 const width = 24;
 
 /**
- * Draws the acknowledged writes as text: one line per 100 ms, with a bar for each series and the events of that time.
- * Lines without writes are shown, too, so that long pauses are visible.
+ * Draws a text bar chart of the acknowledged writes. Each line covers 100 ms, and shows one bar per series, followed by
+ * any events in that interval. Lines without writes are shown, too, so that long pauses are visible.
  */
 export function chart(series: readonly Series[], window: Window, marks: readonly Mark[]): string[] {
   const counts = series.map(({ times }) => histogram(times, window, step));

@@ -74,8 +74,8 @@ function psql(playground: Playground, node: string, database: string, query: str
 }
 
 /**
- * @returns the address of the server to which PgBouncer on this host connects a new client. Returns `a standby` if that
- * server is a standby. Returns the error message if the connection fails.
+ * @returns the address of the server that a new client reaches through the PgBouncer on the given host. Returns the
+ * text 'a standby' instead if that server is in recovery, or the error message if the connection fails.
  */
 export async function serverBehindPgbouncer(
   playground: Playground,
@@ -87,7 +87,7 @@ export async function serverBehindPgbouncer(
   return status === 0 ? stdout.trim() : stderr.trim();
 }
 
-/** Lets an old primary start again as a standby, and waits until the cluster is healthy. */
+/** Brings the old primary back as a standby, and waits until the cluster is healthy. */
 export async function repairCluster(playground: Playground, signal: AbortSignal): Promise<void> {
   await rejoin(playground);
   await waitUntilHealthy(playground, signal);

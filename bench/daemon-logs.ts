@@ -7,13 +7,13 @@ import { readLogLine, type FailoverRun, type LogLine } from './failover-command.
 export interface DaemonLine extends LogLine {
   readonly host: string;
   readonly daemon: DaemonName;
-  /** When the line was logged, on machineClock(). It can be off by 1 ms, because the log has whole milliseconds. */
+  /** When the line was logged, on machineClock(). It can be off by 1 ms, because the log has millisecond resolution. */
   readonly at: number;
 }
 
 /**
- * How many lines to read from the end of a log. A daemon writes fewer lines during one run, because it logs each
- * lasting problem only once.
+ * How many lines to read from the end of a log. This is enough for a whole benchmark run, because the daemons do not
+ * log a persistent problem on every retry.
  */
 const lastLines = '2000';
 const roundingMs = 1;
@@ -62,7 +62,7 @@ export async function patroniAskedAt(
     .find((at) => at >= started - roundingMs);
 }
 
-/** The times of the requests for a switchover in the log of Patroni, in milliseconds since 1970. */
+/** Extracts the timestamps of switchover requests from Patroni's log, in milliseconds since 1970. */
 export function patroniRequests(log: string): readonly number[] {
   const requests = log.matchAll(/^(\S+) ([\d:]+),(\d+) INFO: received switchover request /gm);
   return [...requests].map(([, day = '', time = '', ms = '']) => Date.parse(`${day}T${time}.${ms}Z`));
@@ -70,8 +70,8 @@ export function patroniRequests(log: string): readonly number[] {
 
 /**
  * Returns the time at which the cluster manager was asked to move the primary. This time comes from the log of
- * `supervise`, not from the log of `pgcm failover`. So the time that `pgcm failover` needs to reach `supervise` counts
- * as overhead of pgcm.
+ * `supervise`, not from the log of `pgcm failover`. `supervise` relays the request, and the benchmark should count that
+ * extra hop as pgcm's overhead.
  */
 export function moveIssuedAt(lines: readonly DaemonLine[], target: string): number | undefined {
   return lines.find(

@@ -8,13 +8,13 @@ import { stopwatch, withPlayground } from './with-playground.js';
 
 const help = `Usage: npm run demo -- --pacemaker [OPTIONS]
 
-Starts a PostgreSQL cluster with three nodes and an application host on this machine. Clients write to the primary
+Starts a three-node PostgreSQL cluster and an application host, all on this machine. Clients write to the primary
 through PgBouncer. Then \`pgcm failover\` moves the primary to another node. The demo shows the log of \`pgcm failover\`,
 and what the clients noticed. At the end, the demo removes the cluster.
 
 Options (default values are in parentheses)
   --keep             if the demo succeeds, keep the cluster, and show commands that you can try
-  --name NAME        name of the playground (demo)
+  --name NAME        name of the playground cluster (demo)
   --clients N        number of clients that use PgBouncer on the Postgres nodes (9)
   --app-clients N    number of clients that use PgBouncer on the application host (3)
   --help             show this text

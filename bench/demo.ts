@@ -12,7 +12,7 @@ import { targetRate } from './under-load.js';
 export interface DemoOptions {
   readonly clients: number;
   readonly appClients: number;
-  /** Prints a line with the elapsed seconds in front. */
+  /** Prints a line prefixed with the elapsed time in seconds. */
   readonly tell: (line: string) => void;
   /** Prints a line as it is. */
   readonly print: (line: string) => void;
@@ -30,7 +30,7 @@ export async function demonstrate(playground: Playground, options: DemoOptions):
   tell(
     `now ${options.clients} clients write through PgBouncer on the Postgres nodes, and ${options.appClients} clients ` +
       `write through PgBouncer on the application host. Each client tries to make ${targetRate} inserts per second. ` +
-      'A client never repeats a failed insert.',
+      'A client never retries a failed insert.',
   );
   const result = await switchUnderLoad(playground, {
     spread: [
@@ -43,7 +43,7 @@ export async function demonstrate(playground: Playground, options: DemoOptions):
     signal,
   });
   const { command } = result;
-  tell(`pgcm failover on ${command.node} ended with status ${command.status}`);
+  tell(`pgcm failover on ${command.node} exited with status ${command.status}`);
   show(result, print);
   return judge(playground, result);
 }
@@ -53,7 +53,7 @@ async function showDryRun(playground: Playground, { tell, print, signal }: DemoO
   const dryRun = await runFailover(playground, 'client01', {
     ...{ format: 'logfmt', flags: ['--dry-run'], onLog: print, signal },
   });
-  tell(`pgcm failover --dry-run ended with status ${dryRun.status}`);
+  tell(`pgcm failover --dry-run exited with status ${dryRun.status}`);
 }
 
 function show(result: SwitchResult, print: (line: string) => void): void {
@@ -80,7 +80,7 @@ function show(result: SwitchResult, print: (line: string) => void): void {
 function row(title: string, result: SwitchResult, match: Match): string {
   const { errors, lost, stall } = figuresOf(result, match);
   const clients = clientsOf(result.targets, match);
-  // Include failed statements, because the clients have waited for failed statements, too.
+  // A client can wait a long time before it gets an error, so failed statements count too.
   const ended = [...result.acks, ...result.failures].filter(({ client }) => clients.includes(client));
   const cells = [
     String(errors),
@@ -107,7 +107,7 @@ function marksOf({ lines, started, ended }: FailoverRun): Mark[] {
 async function judge(playground: Playground, result: SwitchResult): Promise<string[]> {
   const { before, command, primaries } = result;
   const problems: string[] = [];
-  if (command.status !== 0) problems.push(`pgcm failover ended with status ${command.status}`);
+  if (command.status !== 0) problems.push(`pgcm failover exited with status ${command.status}`);
   const { sync } = before;
   if (primaries.length !== 1 || primaries[0] !== sync.name) {
     const found = primaries.length === 0 ? 'none' : primaries.join(', ');
@@ -126,7 +126,9 @@ async function judge(playground: Playground, result: SwitchResult): Promise<stri
     const address = await serverBehindPgbouncer(playground, host);
     if (address !== sync.address) {
       const expected = `${sync.name} (${sync.address})`;
-      problems.push(`PgBouncer on ${host.name} should connect to ${expected}. Result of a query: ${address}`);
+      problems.push(
+        `PgBouncer on ${host.name} should connect to ${expected}. A query for the server address returned: ${address}`,
+      );
     }
   }
   const { errors, lost } = figuresOf(result, isNode);

@@ -46,7 +46,7 @@ async function etcdctl(
   const command = ['env', 'ETCDCTL_API=3', 'etcdctl', endpoints, ...args];
   const { status, stdout, stderr } = await playground.exec('client01', command);
   if (status === 0) return stdout;
-  throw new Error(`etcdctl ${args.join(' ')} on client01 ended with status ${status}: ${stderr.trim()}`);
+  throw new Error(`etcdctl ${args.join(' ')} on client01 exited with status ${status}: ${stderr.trim()}`);
 }
 
 function urlOf({ address }: HostStatus): string {

@@ -30,12 +30,12 @@ export function sumOf(metrics: Metrics, name: string, ...labels: readonly string
   return sum;
 }
 
-/** What all etcd members together did between two readings. */
+/** The work that the whole etcd cluster did between two scrapes of its metrics. */
 export interface EtcdWork {
   /** Number of written keys. */
   readonly puts: number;
   readonly leaseRenewals: number;
-  /** Messages with which clients began a watch, or checked that a watch still works. */
+  /** Number of client requests to start a watch or to check that a watch is still alive. */
   readonly watchMessages: number;
   /** Reads and transactions. */
   readonly calls: number;
@@ -48,8 +48,8 @@ export function workBetween(before: readonly Metrics[], after: readonly Metrics[
   const received = (method: string): number =>
     grown('grpc_server_msg_received_total', `grpc_method="${method}"`);
   return {
-    // Every member applies and counts every write, so the counts are not added up. The highest count is the right one,
-    // because a member that was restarted counts from 0 again.
+    // Every member applies and counts every write, so the counts are not added up. Take the largest increase: a restart
+    // resets a member's counter, so that member reports too few writes.
     puts: Math.max(
       ...after.map((metrics, index) => {
         const earlier = before[index];

@@ -11,7 +11,7 @@ export interface FailoverRun {
   readonly lines: readonly LogLine[];
 }
 
-/** A line of pgcm's log, in either of its formats. */
+/** A line of pgcm's log, in JSON or logfmt format. */
 export interface LogLine {
   readonly text: string;
   /** Milliseconds since 1970. */
@@ -33,7 +33,7 @@ const deadlineMs = 180_000;
 const rollBackMs = 5_000;
 
 /**
- * Runs `pgcm failover` and waits until it ends. If the switchover fails, this function does not throw: the result
+ * Runs `pgcm failover` and waits until it exits. If the switchover fails, this function does not throw: the result
  * contains the exit status. @throws if the command cannot be started, is aborted, or takes too long
  */
 export async function runFailover(

@@ -1,4 +1,4 @@
-/** The failures that `bench loss` can cause, and how to repair the cluster afterwards. */
+/** The failures that the benchmark command `bench loss` can inject, and how to repair the cluster afterwards. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
 import type { HostStatus } from '../playground/protocol.js';

@@ -1,7 +1,7 @@
 /** How long Pacemaker took to fence a host, according to its log. */
 import type { Playground } from '../playground/client.js';
 
-/** How many lines to read from the end of the log. Pacemaker logs fewer lines during one run. */
+/** How many lines to read from the end of the log. This is enough to cover one benchmark run. */
 const lastLines = '5000';
 
 /**
@@ -30,7 +30,7 @@ export async function fencingOf(
   return logs.map((log) => fencingIn(log, lost)).find((took) => took !== undefined);
 }
 
-/** How long the most recent fencing of this host took, according to this log, in ms. Pure function. */
+/** Finds the last fencing of the host `lost` in a Pacemaker log, and returns its duration in ms. */
 export function fencingIn(log: string, lost: string): number | undefined {
   let began: number | undefined;
   let took: number | undefined;
@@ -50,7 +50,7 @@ export function fencingIn(log: string, lost: string): number | undefined {
   return took;
 }
 
-/** Reads `Nov 30 15:28:57.969 ...`. The year does not matter, because we only subtract times of the same log. */
+/** Parses a timestamp such as `Nov 30 15:28:57.969`. It has no year, but we only need time differences. */
 function timeOf(line: string): number | undefined {
   const stamp = /^([A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d\.\d{3}) /.exec(line)?.[1];
   if (stamp === undefined) return undefined;

@@ -14,7 +14,7 @@ export interface RunFigures {
   readonly errors: number;
   readonly lost: number;
   readonly doubt: number;
-  /** Acknowledged statements per second of the slowest client before the switchover. */
+  /** The throughput of the slowest client before the switchover, in acknowledged statements per second. */
   readonly rate: number;
 }
 
@@ -26,8 +26,8 @@ export interface Figures {
   readonly manager_ms: Spread;
   readonly overhead_ms: Spread;
   /**
-   * The number of runs in which the time of the cluster manager is unknown. manager_ms and overhead_ms do not include
-   * these runs.
+   * The number of runs for which we do not know how long the cluster manager took. manager_ms and overhead_ms do not
+   * include these runs.
    */
   readonly manager_unknown: number;
   readonly errors: number;

@@ -4,7 +4,7 @@ import type { Playground } from '../playground/client.js';
 import type { HostStatus } from '../playground/protocol.js';
 import { parseStat, usageOf, type Usage } from './process-tree.js';
 
-/** Averages over all hosts and the whole measurement. Memory is in 10^6 bytes. */
+/** Averages over all hosts and the whole measurement. Memory is in MB (10^6 bytes). */
 export interface Cost {
   readonly rss_mb: number;
   readonly cpu_s_per_min: number;
@@ -60,8 +60,8 @@ async function sampleAll(playground: Playground): Promise<Sample[]> {
 async function sample(playground: Playground, { name, kind }: HostStatus): Promise<Sample[]> {
   const all: readonly Daemon[] = ['supervise', 'proxy'];
   const daemons = all.filter((daemon) => playground.cluster.daemons[daemon].includes(kind));
-  // Read /proc/PID/stat of all processes with one command. If a child ended between two reads, its CPU time would count
-  // twice: for the child, and for its parent.
+  // Read /proc/PID/stat of all processes with one command. When a child exits, its CPU time is added to its parent's,
+  // so a child that exited between two reads could be counted twice.
   const script =
     'for d in "$@"; do cat "/run/node/services/pgcm-$d/pid"; echo; done; echo --; cat /proc/[0-9]*/stat 2>/dev/null; :';
   const { stdout, stderr } = await playground.exec(name, ['sh', '-c', script, 'sh', ...daemons]);

@@ -7,16 +7,16 @@ const client = 'client01';
 export interface Place {
   /** The default is client01. */
   readonly host?: string;
-  /** A command that starts the program, for example one that enters a namespace. */
+  /** A wrapper command that starts the program, for example one that enters a namespace. */
   readonly through?: readonly string[];
-  /** Options for node. */
+  /** Command-line options for Node.js. */
   readonly flags?: readonly string[];
 }
 
 /** A helper program that prints one JSON record per line. It usually runs on a host of the test cluster. */
 export class InsideProgram<R extends { readonly kind: string }> {
   readonly records: R[] = [];
-  /** Resolves when the program has ended and all its output has been read. */
+  /** Resolves when the program has exited and all its output has been read. */
   readonly ended: Promise<void>;
   #stderr = '';
   #waiting: (() => void)[] = [];
@@ -60,8 +60,8 @@ export class InsideProgram<R extends { readonly kind: string }> {
   }
 
   /**
-   * Waits until the program prints a record of this kind. @throws if the program ends before that, or when the signal
-   * is aborted
+   * Waits until the program prints a record of this kind. @throws if the program exits first, or if the signal is
+   * aborted
    */
   async reached(kind: R['kind'], signal: AbortSignal): Promise<void> {
     const wake = (): void => this.#wake();
@@ -77,7 +77,7 @@ export class InsideProgram<R extends { readonly kind: string }> {
     }
   }
 
-  /** Asks the program to stop, and waits until it has ended. @throws if the program ends without a final report */
+  /** Asks the program to stop, and waits for it to exit. @throws if it exits without printing an `ended` record */
   async stop(timeoutMs: number): Promise<void> {
     this.child.kill('SIGTERM');
     const timer = setTimeout(() => this.kill(), timeoutMs);
@@ -85,7 +85,7 @@ export class InsideProgram<R extends { readonly kind: string }> {
     if (!this.records.some(({ kind }) => kind === 'ended')) throw this.#error('ended without a final report');
   }
 
-  /** Kills the program during a clean-up. Does nothing if the program has ended. */
+  /** Kills the program. Does nothing if it has already exited. */
   kill(): void {
     this.child.kill('SIGKILL');
   }

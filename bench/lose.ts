@@ -29,14 +29,14 @@ export interface LossOptions {
   readonly clients: number;
   /** Whether to move the etcd leader to the primary's host before the failure. */
   readonly leadsEtcd: boolean;
-  /** How long the clients write before the failure. They write for the same time again after the recovery. */
+  /** How long the clients write before the failure, and again after the recovery. */
   readonly leadMs: number;
   readonly signal: AbortSignal;
 }
 
 export interface LossResult extends ClientsView {
   readonly before: Roles;
-  /** When the benchmark began to cause the failure, and when it had finished. */
+  /** When the fault injection started and finished. */
   readonly faultTime: { readonly from: number; readonly to: number };
   /** The new primary. */
   readonly primary: HostStatus;
@@ -45,7 +45,7 @@ export interface LossResult extends ClientsView {
   readonly targets: readonly Target[];
   /** The row ids that exist on the new primary. */
   readonly present: ReadonlySet<number>;
-  /** How long it took to fence the lost host, in ms. undefined if it was not fenced. */
+  /** How long it took to fence the lost host, in ms, or undefined if the host was not fenced. */
   readonly fencing: number | undefined;
   /** What `pgcm supervise` and `pgcm proxy` logged after the failure. Hosts without power are left out. */
   readonly daemons: readonly DaemonLine[];
@@ -65,8 +65,7 @@ type Probers = ReadonlyMap<HostStatus, InsideProgram<ProbeRecord>>;
 const probeIntervalMs = 10;
 const pollMs = 50;
 /**
- * If the clients cannot write again within this time, the benchmark gives up. Normally, they can write again much
- * sooner.
+ * The benchmark gives up unless writes resume within this time. They normally resume much sooner.
  */
 const recoveredWithinMs = 90_000;
 

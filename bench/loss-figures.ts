@@ -9,7 +9,7 @@ import { clientsOf } from './switch.js';
 /** The figures of one run. `manager` is the time from the failure until a node accepted a write. */
 export interface LossFigures extends RunFigures {
   readonly errorsPerClient: number;
-  /** How long fencing took. Part of `manager`. undefined if the lost host was not fenced. */
+  /** How long fencing took, or undefined if the lost host was not fenced. `manager` includes this time. */
   readonly fencing: number | undefined;
 }
 
@@ -58,7 +58,7 @@ export function summariseLosses(
 
 const eventsAfterStallMs = 1_000;
 
-/** The events of one run, sorted by time. The times count from the failure. */
+/** The events of one run, sorted by time. Times are relative to the failure. */
 export function lossEvents({ faultTime, writable, primary, acks, window, daemons }: LossResult): string[] {
   const gap = longestGap(acks, window);
   const seen = [

@@ -31,8 +31,8 @@ export interface LossReport extends Figures {
 
 const leadMs = 3_000;
 /**
- * After the repair, the restarted etcd member still catches up, and Pacemaker still probes its resources. This pause
- * lets both of them finish.
+ * The delay between runs. After the failed host is restored, its etcd member needs time to catch up, and Pacemaker
+ * needs time to probe its resources.
  */
 const calmMs = 5_000;
 
@@ -72,7 +72,7 @@ function accuracyWarnings({ faultTime }: LossResult, { rate }: LossFigures): str
     ...rateWarnings(rate),
     ...(took > 100
       ? [
-          `manager_ms may be up to ${took.toFixed(0)} ms too long, because the benchmark needed this time to cause the failure`,
+          `manager_ms may be up to ${took.toFixed(0)} ms too high, because injecting the failure took that long`,
         ]
       : []),
   ];

@@ -28,7 +28,7 @@ Benchmarks
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
 
 What \`switchover\` and \`loss\` report
-  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never repeats a failed insert. If a
+  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert. If a
   client made fewer than ${minRate} inserts per second before the primary was moved or lost, the machine was too busy for
   useful results. Then the output contains a warning.
   stall_ms      longest time in which no client got an acknowledgement for a write
@@ -38,7 +38,7 @@ What \`switchover\` and \`loss\` report
                 accepts writes.
   overhead_ms   stall_ms minus manager_ms
   errors        failed statements and connections
-  lost          writes that were confirmed, but are missing on the new primary
+  lost          writes that were acknowledged, but are missing on the new primary
   doubt         writes that were reported as failed, but exist on the new primary
   errors_per_client_max  only with \`loss\`: errors that the most affected client saw in one run
 
@@ -55,7 +55,7 @@ Options of \`switchover\`
                       switchover. The transactions and errors of pgbench are counted separately.
   --pgbench-scale N   size of pgbench's tables, in units of 15 MB (30)
   --pgbench-rate N    transactions per second (200)
-  --proxies N         measure first without and then with N additional proxies, each with a simulated PgBouncer. In the
+  --proxies N         repeat the measurement with N additional proxies, each with a simulated PgBouncer. In the
                       report, growth_ms is the increase of the median overhead.
 
 Options of \`loss\`
@@ -64,21 +64,21 @@ Options of \`loss\`
           postgres    the postmaster of the primary is killed with SIGKILL
           cut         the network cable of the primary's host is unplugged
   --leads-etcd        make the etcd member on the primary's host the leader of etcd before each failure. pgcm normally
-                      keeps the leader on another host if it runs PostgreSQL itself
+                      keeps the etcd leader off that host when pgcm itself runs PostgreSQL
 
 Options of \`peers\`
-  --fault power       the host of the primary loses its power; without this option, the switchover is planned
+  --fault power       measure a power loss of the primary's host instead of a planned switchover
   --only NAME,...     measure only the clusters with these names: ${contenders.map(({ name }) => name).join(', ')}
 
 Options of \`routes\`
   --proxies N         number of proxies (1000); the benchmark also measures 10 and 100 proxies
-  --puts N            how often the primary changes (50)
-  --kill ROLE         which etcd member is killed, and restarted later: follower or leader (follower). The death of the
+  --puts N            how many times the primary changes (50)
+  --kill ROLE         which etcd member is killed, and restarted later: follower or leader (follower). Killing the
                       leader interrupts the watches on all members.
   --seconds SECONDS   how long to measure the load while the primary does not change (20)
   The report contains:
-  applied_ms          from the change of the primary until PgBouncer used the new primary
-  acked_ms            from the change of the primary until the proxy's confirmation was in etcd
+  applied_ms          time from a change of the primary until PgBouncer used the new primary
+  acked_ms            time from a change of the primary until the proxy's confirmation was in etcd
   missed              the larger of two counts: how often a proxy did not apply a change within 10 s, and how often a
                       proxy did not confirm a change within 10 s
   reordered           how often a proxy applied or confirmed an older change after a newer change

@@ -1,6 +1,6 @@
 /**
- * Calculates figures from the acknowledged and failed inserts of the benchmark clients. Pure functions. All times come
- * from machineClock().
+ * Calculates figures from the acknowledged and failed inserts of the benchmark clients. All timestamps come from
+ * machineClock().
  */
 import type { Ack, Failure } from './records.js';
 
@@ -25,7 +25,7 @@ export function longestWait(statements: readonly Pick<Ack, 'sent' | 'done'>[]): 
   return statements.reduce((longest, { sent, done }) => Math.max(longest, done - sent), 0);
 }
 
-/** Acknowledged statements per second of the slowest client. */
+/** The throughput of the slowest client, in acknowledged statements per second. */
 export function slowestRate(acks: readonly Ack[], clients: readonly number[], { from, to }: Window): number {
   const inside = acks.filter(({ done }) => done >= from && done < to);
   const counts = clients.map((number) => inside.filter(({ client }) => client === number).length);
@@ -34,8 +34,8 @@ export function slowestRate(acks: readonly Ack[], clients: readonly number[], { 
 
 /**
  * @param present row ids on the new primary
- * @returns lost: rows that were acknowledged, but are missing on the new primary. doubt: rows that were reported as
- * failed, but exist on the new primary
+ * @returns two lists of row ids. Rows in `lost` were acknowledged, but are missing on the new primary. Rows in `doubt`
+ * exist there, although the client got an error.
  */
 export function lostAndDoubt(
   acks: readonly Ack[],
@@ -48,7 +48,7 @@ export function lostAndDoubt(
   };
 }
 
-/** The number of failures of the most affected client. */
+/** The highest number of failures that any single client saw. */
 export function mostPerClient(failures: readonly Pick<Failure, 'client'>[]): number {
   const counts = new Map<number, number>();
   for (const { client } of failures) counts.set(client, (counts.get(client) ?? 0) + 1);
@@ -61,7 +61,7 @@ export interface Spread {
   readonly max: number;
 }
 
-/** Rounded to whole milliseconds. @throws if there are no values */
+/** Returns the minimum, median and maximum, rounded to whole ms. @throws if there are no values */
 export function spread(values: readonly number[]): Spread {
   const sorted = [...values].sort((a, b) => a - b);
   const at = (index: number): number => {

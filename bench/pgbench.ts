@@ -12,7 +12,7 @@ export interface PgbenchOptions {
   readonly rate: number;
 }
 
-/** The results of pgbench. They are counted separately from the statements of the other clients. */
+/** The results of pgbench. They are counted separately from the statements of the benchmark's own clients. */
 export interface PgbenchCounts {
   readonly transactions: number;
   readonly errors: number;
@@ -20,12 +20,12 @@ export interface PgbenchCounts {
 
 const host = 'client01';
 const clients = 4;
-/** pgbench ends by itself after this time, even if the benchmark was killed. */
+/** pgbench exits on its own after this time, even if the benchmark was killed. */
 const longestSeconds = 300;
 const initTimeoutMs = 300_000;
 const endTimeoutMs = 5_000;
 
-/** Creates the tables of pgbench on the primary, unless they exist in the right size. */
+/** Creates the pgbench tables on the primary, unless they already exist at the requested scale. */
 export async function initialise(
   playground: Playground,
   primary: HostStatus,
@@ -59,7 +59,7 @@ export class Pgbench {
     this.#ended = new Promise((resolve, reject) => {
       child.once('error', reject);
       child.once('close', (code) => {
-        if (!this.#isStopped) this.#errors.push(`pgbench ended by itself with status ${code}`);
+        if (!this.#isStopped) this.#errors.push(`pgbench exited unexpectedly with status ${code}`);
         resolve();
       });
     });
@@ -89,7 +89,7 @@ export class Pgbench {
     return this.#errors;
   }
 
-  /** Also works if pgbench has ended already. */
+  /** Safe to call after pgbench has exited. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.child.kill('SIGTERM');

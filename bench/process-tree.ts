@@ -3,11 +3,11 @@
 export interface ProcessStat {
   readonly pid: number;
   readonly parent: number;
-  /** The pid of the first process of the Unix session. */
+  /** The Unix session ID, which is the pid of the session leader. */
   readonly session: number;
   /** CPU time of the process itself, in clock ticks. */
   readonly own: number;
-  /** CPU time of its children that have ended, in clock ticks. */
+  /** CPU time of child processes that have exited, in clock ticks. */
   readonly reaped: number;
   /** Resident memory, in pages. */
   readonly resident: number;
@@ -18,7 +18,7 @@ export interface Usage {
   readonly rssMb: number;
 }
 
-/** The values of Debian's default kernels for amd64 and arm64. */
+/** The clock tick rate and page size of Debian's default kernels for amd64 and arm64. */
 const ticksPerSecond = 100;
 const pageBytes = 4_096;
 
@@ -43,7 +43,7 @@ export function parseStat(line: string): ProcessStat | undefined {
 
 /**
  * Adds up the memory and CPU time of a process and its descendants. Descendants in another Unix session are left out.
- * This excludes PostgreSQL, which runs independently of pgcm. The CPU time includes children that have ended: Linux
+ * This excludes PostgreSQL, which runs independently of pgcm. The CPU time includes children that have exited: Linux
  * adds their CPU time to their parent, where we read it as `reaped`.
  */
 export function usageOf(root: number, stats: readonly ProcessStat[]): Usage | undefined {

@@ -13,7 +13,7 @@ const sameInterruptMs = 300;
 
 /**
  * Runs `work`, the main function of a program. The first Ctrl-C aborts `signal`, so that `work` can clean up. A
- * second Ctrl-C ends the program immediately. Errors are printed on stderr. @returns the exit status
+ * second Ctrl-C terminates the program immediately. Errors are printed on stderr. @returns the exit status
  */
 export async function runProgram(
   name: string,

@@ -11,10 +11,10 @@ export interface ProxiesOptions {
 
 /** The simulated proxies are divided among this many processes, because a Node process uses only one CPU core. */
 const processes = 2;
-/** The proxies end by themselves after this time, even if the benchmark was killed. */
+/** The proxies exit on their own after this time, even if the benchmark was killed. */
 const longestSeconds = 3_600;
 const endTimeoutMs = 30_000;
-/** A larger heap for young objects, so that garbage collection does not distort the results. */
+/** Enlarges the young generation of the V8 heap, so that garbage collection does not distort the results. */
 const flags = ['--max-semi-space-size=64'];
 
 /**

@@ -31,7 +31,7 @@ export interface Started {
   readonly at: number;
 }
 
-/** The last client has ended. `stopped` is the time at which the clients were asked to stop. */
+/** All clients have finished. `stopped` is the time at which the clients were asked to stop. */
 export interface Ended {
   readonly kind: 'ended';
   readonly stopped: number;
@@ -44,7 +44,7 @@ export type LoadRecord = Ack | Failure | Started | Ended;
 export interface Target {
   readonly name: string;
   readonly host: string;
-  /** More hosts. If they are set, a client tries all hosts, and uses the first host that accepts writes. */
+  /** Alternatives to `host`. If set, a client tries the hosts and uses the first one that accepts writes. */
   readonly others?: readonly string[];
   readonly port: number;
   readonly clients: number;
@@ -53,18 +53,18 @@ export interface Target {
 export interface LoadConfig {
   readonly targets: readonly Target[];
   readonly table: string;
-  /** The load ends by itself after this time, even if the benchmark was killed. */
+  /** The clients stop on their own after this time, even if the benchmark was killed. */
   readonly seconds: number;
   /**
-   * Statements per second of each client. A client sends a statement only after the answer to the previous statement.
+   * Statements per second, per client. A client waits for each statement to finish before it sends the next.
    */
   readonly rate: number;
   readonly statementTimeoutMs: number;
 }
 
 /**
- * What the prober reports. The prober is a program that checks again and again whether a PostgreSQL server accepts
- * writes. It reports the first state of the server, and then each change. Its last record is `ended`.
+ * What the prober reports. The prober is a program that repeatedly checks whether a PostgreSQL server accepts writes.
+ * It reports the initial state of the server, and then each change. Its last record is `ended`.
  */
 export type ProbeRecord =
   | { readonly kind: 'recovery'; readonly at: number }
@@ -113,10 +113,10 @@ export interface RoutesConfig {
   /** How many new routes are published in each measurement. Five more routes follow in a burst at the end. */
   readonly puts: number;
   /**
-   * Which etcd member is killed after a third of the routes have been published. The death of the leader interrupts all
+   * Which etcd member is killed after a third of the routes have been published. Killing the leader interrupts all etcd
    * watches.
    */
   readonly kill: EtcdRole;
-  /** How long to measure the load when nothing changes. */
+  /** How long to measure resource usage while no routes are published. */
   readonly idleSeconds: number;
 }

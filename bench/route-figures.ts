@@ -1,13 +1,13 @@
 /**
- * How fast proxies apply and confirm a new address of the primary (route). Pure functions. All times come from
- * machineClock().
+ * Pure functions that calculate how quickly the proxies apply a new route (the address of the primary) and confirm it
+ * in etcd. All timestamps come from machineClock().
  */
 
 /** A new route that was published. */
 export interface Put {
   readonly revision: number;
   readonly at: number;
-  /** Whether this route is part of a burst: several routes published without a pause. A proxy may skip such a route. */
+  /** Whether this route is part of a burst: several routes published back to back. A proxy may skip such a route. */
   readonly inBurst: boolean;
 }
 
@@ -34,11 +34,11 @@ export interface RouteFigures {
    */
   readonly acked_ms: Percentiles;
   /**
-   * The larger of two counts: how often a proxy did not use a new route within `limitMs`, and how often a proxy did not
-   * confirm a new route within `limitMs`. A proxy may skip a route if it uses or confirms a newer route in time.
+   * How often a proxy missed the deadline `limitMs` for a route. Misses are counted separately for applying and for
+   * confirming, and the larger count is reported. Skipping to a newer route before the deadline is not a miss.
    */
   readonly missed: number;
-  /** How often a proxy used or confirmed an older route after a newer route. */
+  /** How often a proxy applied or confirmed an older route after a newer route. */
   readonly reordered: number;
   readonly rss_mb: number;
 }
@@ -114,7 +114,7 @@ function byProxy(sightings: readonly Sighting[]): ReadonlyMap<string, readonly S
   return own;
 }
 
-/** Nearest-rank percentiles, rounded to whole milliseconds. NaN (null in JSON) if there are no values. */
+/** Nearest-rank percentiles, rounded to whole milliseconds. For an empty list, they are NaN (null in JSON). */
 export function percentiles(values: readonly number[]): Percentiles {
   const sorted = [...values].sort((a, b) => a - b);
   const at = (share: number): number =>

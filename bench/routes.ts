@@ -1,4 +1,6 @@
-/** `bench routes`: how fast many proxies apply a new address of the primary (route). */
+/**
+ * `bench routes`: measures how long a large number of proxies take to apply a new route (the address of the primary).
+ */
 import { runInLayer } from '../playground/layer-exec.js';
 import type { EtcdRole, RoutesConfig } from './records.js';
 

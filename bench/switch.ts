@@ -34,7 +34,7 @@ export interface SwitchOptions {
   readonly format: 'json' | 'logfmt';
   /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
-  /** Starts an additional load before the clients start. The additional load is stopped after the clients. */
+  /** Starts an extra workload. It starts before the clients do, and stops after they have stopped. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;
@@ -54,7 +54,7 @@ export interface SwitchResult extends ClientsView {
   readonly moveIssued: number | undefined;
   /** When the new primary acknowledged the prober's first write. */
   readonly writable: number | undefined;
-  /** The longest time between two checks of the prober. */
+  /** The longest time between two consecutive probes. */
   readonly longestProbeGap: number;
 }
 
@@ -120,7 +120,7 @@ async function afterwards(
 }
 
 /**
- * Returns the numbers of the clients whose target (PgBouncer) satisfies `match`. Clients are numbered in the order of
+ * Returns the indexes of the clients whose target (PgBouncer) satisfies `match`. Clients are numbered in the order of
  * the targets.
  */
 export function clientsOf(targets: readonly Target[], match: (target: Target) => boolean): number[] {

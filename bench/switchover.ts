@@ -60,8 +60,8 @@ const maxAttempts = 3;
 const retryMs = 5_000;
 const leadMs = 3_000;
 /**
- * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams as a standby,
- * but Pacemaker notices this only some seconds later.
+ * How long to wait until the cluster is healthy again. `pgcm failover` exits as soon as the old primary streams as a
+ * standby, but Pacemaker takes a few more seconds to notice.
  */
 const rejoinMs = 20_000;
 /** How long pgbench runs before the switchover, so that a checkpoint has something to write. */
@@ -101,7 +101,7 @@ export async function benchWithPgbench(
   };
 }
 
-/** Several runs with the load of pgbench, all with the same flags for `pgcm failover`. */
+/** Several runs under pgbench load, all with the same flags for `pgcm failover`. */
 class PgbenchRuns {
   readonly #runs: Run[] = [];
   readonly #counts: PgbenchCounts[] = [];
@@ -200,7 +200,7 @@ async function measure(
   return { figures, milestones: milestonesOf(result) };
 }
 
-/** Tries again if the checks of `pgcm failover` refuse the switchover, because then the cluster is unchanged. */
+/** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
 async function switchWithRetries(
   playground: Playground,
   { clients, print, signal }: SwitchoverOptions,
@@ -232,7 +232,7 @@ function accuracyWarnings(
     ...rateWarnings(rate),
     ...(longestProbeGap > 10
       ? [
-          `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too long, because the benchmark did not check during this time whether the new primary accepts writes`,
+          `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high: that was the longest gap between two probes of the new primary`,
         ]
       : []),
     ...(moveIssued === undefined
@@ -244,14 +244,14 @@ function accuracyWarnings(
   ];
 }
 
-/** @throws if the primary was not moved as planned. The message has the last lines of the command's log. */
+/** @throws if the primary was not moved as planned. The message includes the last lines of the command's log. */
 function requireMove({ command, before, primaries }: SwitchResult): void {
   if (command.status === 0 && primaries.length === 1 && primaries[0] === before.sync.name) return;
   const end = command.lines.slice(-8).map(({ text }) => `    ${text}`);
   const found = primaries.length === 0 ? 'none' : primaries.join(', ');
   throw new Error(
     [
-      `pgcm failover on ${command.node} ended with status ${command.status}.`,
+      `pgcm failover on ${command.node} exited with status ${command.status}.`,
       `${before.sync.name} should be the only node that accepts writes. Nodes that accept writes: ${found}.`,
       'The last lines of the log are:',
       ...end,

@@ -8,25 +8,28 @@ import type { Ack, Failure, LoadConfig, LoadRecord, ProbeConfig, ProbeRecord, Ta
 
 /** What the clients observed. */
 export interface ClientsView {
-  /** From the moment when all clients were connected until they were told to stop. */
+  /** The measured period. It starts once all clients are connected, and ends when they are told to stop. */
   readonly window: Window;
   readonly acks: readonly Ack[];
   readonly failures: readonly Failure[];
 }
 
-/** The load ends by itself after this time, even if nobody stops it. */
+/** The clients exit after this time if nobody has stopped them. */
 const longestSeconds = 300;
 /**
- * A client gives up a statement after this time. The limit is longer than any switchover, so the full wait is always
+ * A client gives up on a statement after this time. The limit is longer than any switchover, so the full wait is always
  * measured. A hanging statement can delay stopLoad() by up to this time.
  */
 const statementTimeoutMs = 60_000;
 /**
- * How many inserts per second each client tries to make. Timers run late, so a client makes a little fewer inserts than
- * this. Therefore targetRate is higher than minRate.
+ * How many inserts per second each client tries to make. Timers fire late, so the actual rate is slightly lower. That
+ * is why targetRate is higher than minRate.
  */
 export const targetRate = 55;
-/** If a client makes fewer inserts per second before the primary is moved or lost, the machine is overloaded. */
+/**
+ * The inserts per second that every client must reach before the switchover or failure. A lower rate means that the
+ * machine is overloaded.
+ */
 export const minRate = 50;
 const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
@@ -91,7 +94,7 @@ export async function stopLoad(load: InsideProgram<LoadRecord>): Promise<Clients
 }
 
 /**
- * Starts a prober: a program that repeatedly checks whether PostgreSQL on this host accepts writes. It connects
+ * Starts a prober: a program that repeatedly checks whether PostgreSQL on the given host accepts writes. It connects
  * directly, without PgBouncer.
  */
 export function startProber(

@@ -25,10 +25,10 @@ export const rate = 50;
 const table = 'demo';
 /** How long the clients write after a switchover or a crash, before their results are collected. */
 const settleMs = 1_000;
-/** How much time the chart shows before and after the longest time without a write. */
+/** How much time the chart shows on each side of the longest gap between writes. */
 const marginMs = 300;
 
-/** Clients that write through PgBouncer. They never repeat a failed write. */
+/** Clients that write through PgBouncer. They never retry a failed write. */
 export class Clients {
   readonly #cluster: Cluster;
   readonly #records: LoadRecord[] = [];
@@ -56,7 +56,7 @@ export class Clients {
     for (const client of clients) void client.run(this.#stop.signal);
   }
 
-  /** What the clients have experienced since this event. */
+  /** What the clients have experienced since `event` (a switchover or a crash). */
   async since(event: Mark): Promise<Experience> {
     await delay(settleMs);
     const to = machineClock();

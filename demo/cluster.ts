@@ -28,8 +28,8 @@ const pgcm = [process.execPath, programFile()] as const;
 const limitMs = 60_000;
 
 /**
- * Three hosts with PostgreSQL, the application host app01 with PgBouncer, and etcd. Each host is a folder and a loopback
- * address.
+ * The demo cluster has five simulated hosts: three run PostgreSQL, one (app01) runs PgBouncer, and one runs etcd. Each
+ * host is just a folder and a loopback address.
  */
 export class Cluster {
   /**
@@ -39,7 +39,7 @@ export class Cluster {
   readonly folder = mkdtempSync('/tmp/pgcm-demo-');
   readonly #network: Network;
   readonly #programs: Programs;
-  /** Other users of this machine can connect, too. So every part of the cluster asks for this password. */
+  /** Every service requires this password, because any local user can connect to a loopback address. */
   readonly #password = randomBytes(16).toString('hex');
   readonly #environment: NodeJS.ProcessEnv;
   readonly #failure = new AbortController();
@@ -51,7 +51,7 @@ export class Cluster {
   /** Chooses addresses that no other demo uses, and starts nothing. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // A cluster from an earlier run with --keep may still use these addresses, although they are no longer reserved.
+    // A claim on addresses lasts only until the demo exits, so a cluster left running by --keep may still use them.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);
@@ -165,13 +165,13 @@ export class Cluster {
     }
   }
 
-  /** Leaves the cluster running when this process ends. */
+  /** Leaves the cluster running after this process exits. */
   async keep(): Promise<void> {
     this.#guard.stdin?.write('keep\n');
     await once(this.#guard, 'exit');
   }
 
-  /** Ends all processes, and removes all files. */
+  /** Stops all of the cluster's processes, and removes its files. */
   async stop(): Promise<void> {
     if (this.#guard.exitCode !== null) return;
     this.#isStopping = true;
@@ -179,7 +179,7 @@ export class Cluster {
     await once(this.#guard, 'exit');
   }
 
-  /** etcd with one member. A real cluster needs three, so that it survives the loss of a host. */
+  /** Starts a single etcd member. A real cluster needs three, so that it survives the loss of a host. */
   async #startEtcd(): Promise<void> {
     const peer = `http://${this.#addressOf('etcd')}:${ports.etcdPeer}`;
     this.#start('etcd', this.#programs.etcd, [
@@ -320,7 +320,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
     closeSync(output);
     const fail = (why: string): void => {
       if (this.#isStopping) return;
-      const text = `${name} has ended (${why}). Its last lines:\n${this.#lastLines(name)}`;
+      const text = `${name} has exited (${why}). Last lines of its log:\n${this.#lastLines(name)}`;
       this.#failure.abort(new PlaygroundError(text));
     };
     child

@@ -68,14 +68,14 @@ process.exitCode = await runProgram('demo', async (signal) => {
   }
 });
 
-/** @returns whether no row was lost, and the switchover caused no error */
+/** @returns false if a row was lost, or if the switchover caused an error */
 async function demonstrate(cluster: Cluster, tell: Tell): Promise<boolean> {
   const clients = new Clients(cluster);
   try {
     await clients.start();
     tell(`${count} clients write through PgBouncer. Each of them writes ${rate} rows per second`);
     await cluster.isComplete();
-    tell('pg02 and pg03 have copied the data of pg01, while the clients wrote');
+    tell('pg02 and pg03 copied the data from pg01 while the clients kept writing');
     const planned = await move(cluster, clients, tell);
     await cluster.isComplete();
     const unplanned = await kill(cluster, clients, tell);
@@ -110,7 +110,7 @@ async function kill(cluster: Cluster, clients: Clients, tell: Tell): Promise<Exp
 function show(experience: Experience, tell: Tell): Experience {
   const { errors, errorsPerClient, lost, longestWait, chart } = experience;
   tell(`  errors: ${errors}, lost rows: ${lost}, longest wait of a client: ${Math.round(longestWait)} ms`);
-  if (errors > 0) tell(`  errors per client: at most ${errorsPerClient}, for the write that was running`);
+  if (errors > 0) tell(`  errors per client: at most ${errorsPerClient} (the write that was in flight)`);
   console.log(['', ...chart, ''].join('\n'));
   return experience;
 }
@@ -122,7 +122,7 @@ async function explain(cluster: Cluster): Promise<void> {
 
     ${folder}/pgcm status           # the members, and what is wrong
     ${folder}/pgcm failover         # moves the primary
-    ${folder}/psql                  # a client of PgBouncer
+    ${folder}/psql                  # connects through PgBouncer
     kill -9 $(head -1 ${folder}/${primary}/data/postmaster.pid)    # kills the primary
 
 To end the demo and remove its files:

@@ -16,7 +16,7 @@ export class Network {
   static async claim(): Promise<Network> {
     for (let i = 1; i < 255; i += 1) {
       const prefix = `127.77.${i}`;
-      // The listening socket acts as a lock on this address range. The kernel releases it when the process ends.
+      // The listening socket acts as a lock on this address range. The kernel releases it when the process exits.
       const claim = await listen(`${prefix}.254`, 4_999);
       if (claim !== undefined) return new Network(prefix, claim.unref());
     }
@@ -32,7 +32,7 @@ export class Network {
   }
 }
 
-/** Whether no program listens on this port. */
+/** Returns true if nothing is listening on this port. */
 export async function isFree(address: string, port: number): Promise<boolean> {
   const server = await listen(address, port);
   server?.close();

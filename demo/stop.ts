@@ -1,4 +1,4 @@
-/** Ends a demo, and removes its files. Usage: stop.js FOLDER, as the user who started the demo, or as root */
+/** Stops a demo, and removes its files. Run `stop.js FOLDER` as root, or as the user who started the demo. */
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,7 +11,7 @@ const limitMs = 10_000;
 
 if (!basename(folder).startsWith('pgcm-demo-')) {
   process.stderr.write(
-    `'${folder}' is not the folder of a demo. To find this folder, run: ls -d /tmp/pgcm-demo-*\n`,
+    `'${folder}' is not the folder of a demo. To list the demo folders, run: ls -d /tmp/pgcm-demo-*\n`,
   );
   process.exit(2);
 }
@@ -31,7 +31,8 @@ for (const host of databaseHosts) {
   await killProcesses(join(folder, host, 'data'), limitMs, AbortSignal.timeout(limitMs));
 }
 rmSync(folder, { recursive: true });
-// If root started the demo, the demo may run from a copy of the checkout (scripts/lib/ordinary-user.mjs).
+// If root started the demo, it may have been running from a temporary copy of the checkout
+// (scripts/lib/ordinary-user.mjs).
 const code = packageFile();
 if (basename(code).startsWith('pgcm-copy-')) rmSync(code, { recursive: true });
 
@@ -43,7 +44,7 @@ function marked(): number[] {
     .map(Number);
 }
 
-/** Returns an empty list if the process has ended, or belongs to another user. */
+/** Returns an empty list if the process has exited, or belongs to another user. */
 function environmentOf(pid: string): readonly string[] {
   try {
     return readFileSync(`/proc/${pid}/environ`, 'utf8').split('\0');

@@ -80,7 +80,7 @@ export class Playground {
     return kind === undefined ? hosts : hosts.filter((host) => host.kind === kind);
   }
 
-  /** The hosts on which this daemon of pgcm runs. Each host with a proxy has a PgBouncer, too. */
+  /** The hosts that run the given pgcm daemon. Each host with a proxy has a PgBouncer, too. */
   async hostsWith(daemon: DaemonName): Promise<readonly HostStatus[]> {
     const kinds = this.cluster.daemons[daemon];
     return (await this.hosts()).filter(({ kind }) => kinds.includes(kind));
@@ -92,8 +92,8 @@ export class Playground {
   }
 
   /**
-   * Switch a host on. Resolves when the start script of the host runs. The services of the host need more time. When
-   * all of them have been started, status() reports `started` for this host.
+   * Switch a host on. Resolves as soon as the host's start script is running, without waiting for the services. Once
+   * they have all been started, status() reports `started` for this host.
    */
   async start(host: string): Promise<void> {
     await this.ask({ command: 'start', host });
@@ -115,7 +115,7 @@ export class Playground {
   }
 
   /**
-   * Run a command on a host as root, with a clean environment, and wait until the command ends.
+   * Run a command on a host as root, with a clean environment, and wait for it to exit.
    * @param options timeoutMs is 30 s by default. After that time the command is killed.
    */
   async exec(host: string, argv: readonly string[], options: ExecOptions = {}): Promise<RunResult> {
@@ -131,8 +131,8 @@ export class Playground {
   }
 
   /**
-   * Start a command on a host. The caller must make sure that the command ends. To send it a signal, call kill() on the
-   * returned process.
+   * Start a command on a host. The caller must make sure that the command exits. To send it a signal, call kill() on
+   * the returned process.
    */
   async spawn(host: string, argv: readonly string[], options: InsideOptions = {}): Promise<ChildProcess> {
     const { hosts } = await this.status();

@@ -9,14 +9,15 @@ export type { ClusterView, Missing } from './clusters/kind.js';
 /** The etcd key whose value is the address of the primary. */
 const masterKey = '/master';
 
-/** The state of the cluster, according to the cluster manager on this node. */
+/** Asks the cluster manager on `node` for the state of the cluster. */
 export function look(playground: Playground, node: string): Promise<ClusterView> {
   return playground.cluster.look(playground, node);
 }
 
 /**
  * Finds the first part of the cluster that does not work yet. Checks the parts in the order in which they start, and
- * stops at the first problem. So most calls run only a few commands.
+ * stops at the first problem. So most calls run only a few commands. The result completes the sentence "waiting for
+ * ...".
  */
 export async function missingInCluster(playground: Playground): Promise<Missing> {
   const { hosts } = await playground.status();
@@ -54,10 +55,10 @@ async function missingReplication(
   if (result.status !== 0) return `PostgreSQL on ${primary.name} to answer (${lastLine(result)})`;
   const [streaming, hasSynchronous] = result.stdout.trim().split('|');
   if (Number(streaming) < standbys)
-    return `the standbys to stream from ${primary.name} (${streaming ?? ''} of ${standbys} stream now)`;
+    return `the standbys to stream from ${primary.name} (${streaming ?? ''} of ${standbys} are streaming)`;
   if (standbys > 0 && view.synchronous && hasSynchronous !== 't') return 'a synchronous standby';
-  // The cluster manager checks the standbys only every few seconds. If the primary is lost before the first check of a
-  // standby, the cluster manager does not promote this standby.
+  // The cluster manager checks the standbys only every few seconds. It does not promote a standby that it has not
+  // checked yet.
   if (standbys > 0 && !view.promotable.some((name) => name !== primary.name))
     return 'the cluster manager to allow the promotion of a standby';
   return undefined;
@@ -92,8 +93,7 @@ async function missingBouncers(playground: Playground, primary: HostStatus): Pro
       const result = await playground
         .exec(client.name, ['psql', '-XAtc', query, target], { timeoutMs: lookTimeoutMs })
         .catch(messageOf);
-      // The command did not end in time. For example, the proxy makes the clients of this PgBouncer wait until there is
-      // a primary.
+      // psql timed out, for example because the proxy is holding clients until there is a primary.
       if (typeof result === 'string') return `${name}: ${result}`;
       if (result.status !== 0) return `${name}: ${lastLine(result)}`;
       const [server = '', recovering] = result.stdout.trim().split('|');

@@ -28,16 +28,15 @@ async function hasMicromamba({ signal }: Pick<CondaRequest, 'signal'>): Promise<
   );
 }
 
-/** Where a major version is installed. The scripts that start hosts mount this folder at `mountedAt`. */
+/** The cache folder for one major version of a package. Playground hosts mount it at the package's `mountedAt` path. */
 export function condaFolder(name: CondaPackage, version: string, environment: NodeJS.ProcessEnv): string {
   return join(cacheRoot(environment), name, version);
 }
 
 /**
- * Installs a major version, unless it is in the cache of the playground.
- * @returns the folder with the subfolder `bin`. Returns undefined if an installation is needed, but micromamba is
- * missing
- * @throws PlaygroundError if the installation is not possible
+ * Installs a major version of Node.js or PostgreSQL, unless the playground has already cached it.
+ * @returns the installation prefix, or undefined if a download is needed but micromamba is missing
+ * @throws PlaygroundError if the installation fails
  */
 export async function installFromCondaForge(
   name: CondaPackage,
@@ -60,7 +59,7 @@ export async function installFromCondaForge(
       'micromamba',
       [
         ...['create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge'],
-        // The hosts mount this folder at another path. --relocate-prefix makes the programs look for their files there.
+        // On playground hosts, the programs must look for their files under `mountedAt`, hence --relocate-prefix.
         ...['--prefix', prefix, '--relocate-prefix', packages[name].mountedAt(version), `${name}=${version}`],
       ],
       { timeoutMs: downloadDeadlineMs, signal },

@@ -1,8 +1,8 @@
-/** An error with a message for the user. The command prints the message without a stack trace. */
+/** An error with a message for the user. `npm run playground` prints the message without a stack trace. */
 export class PlaygroundError extends Error {
   override readonly name = 'PlaygroundError';
 
-  /** @param exitStatus 1: the command failed, 2: the command line is wrong */
+  /** @param exitStatus 1 if the command failed, or 2 for a usage error */
   constructor(
     message: string,
     readonly exitStatus: 1 | 2 = 1,

@@ -12,7 +12,7 @@ export interface RunOptions {
 }
 
 export interface RunResult {
-  /** The exit status, or 128 + N if signal N ended the program, as in a shell. */
+  /** The exit status, or 128 + N if signal N killed the program, as in a shell. */
   readonly status: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -23,7 +23,7 @@ export function toolEnvironment(environment: NodeJS.ProcessEnv = process.env): N
   return { ...environment, PATH: `${environment['PATH'] ?? '/usr/bin:/bin'}:/usr/sbin:/sbin` };
 }
 
-/** The environment of a command on a host. Only TERM comes from the caller. */
+/** The environment for commands that run on a playground host. Only TERM is inherited from the caller. */
 export function cleanEnvironment(): Record<string, string> {
   return {
     PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
@@ -34,7 +34,7 @@ export function cleanEnvironment(): Record<string, string> {
 }
 
 /**
- * Run a program to its end and return its output.
+ * Run a program to completion and return its output.
  * @throws PlaygroundError if the program takes longer than timeoutMs. Also throws if options.signal is aborted, or if
  * the program cannot be started.
  */
@@ -53,7 +53,7 @@ export async function run(file: string, args: readonly string[], options: RunOpt
 }
 
 /**
- * Wait until a child process ends, and return its output. The child must be the leader of a process group, because a
+ * Wait until a child process exits, and return its output. The child must be the leader of a process group, because a
  * timeout kills the whole group.
  */
 export async function collect(
@@ -113,7 +113,9 @@ export async function runChecked(
   const result = await run(file, args, options);
   if (result.status === 0) return result.stdout;
   const lastLine = (result.stderr.trim() || result.stdout.trim()).split('\n').at(-1) ?? '';
-  throw new PlaygroundError(`'${[file, ...args].join(' ')}' ended with status ${result.status}: ${lastLine}`);
+  throw new PlaygroundError(
+    `'${[file, ...args].join(' ')}' exited with status ${result.status}: ${lastLine}`,
+  );
 }
 
 export function signalNumber(signal: NodeJS.Signals | null): number {

@@ -11,10 +11,11 @@ export interface InsideOptions {
 }
 
 /**
- * Start a command on a host, by entering the namespaces of the host's PID 1. The host needs no server, such as sshd,
- * for this.
+ * Start a command on a host, by entering the namespaces of the host's PID 1. This works without sshd or a similar
+ * server.
  *
- * nsenter does not pass on signals. Therefore kill() of the returned child sends the signal to the command itself.
+ * nsenter does not forward signals, so kill() on the returned process bypasses nsenter and signals the command
+ * directly.
  * @param world the PID of the playground's init process, in the PID namespace of this machine
  * @param init the PID of the host's init process, in the PID namespace of the playground
  */
@@ -50,7 +51,7 @@ function parentOf(pid: number): number | undefined {
   try {
     return Number(/^PPid:\s*(\d+)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
   } catch {
-    // The process has ended in the meantime.
+    // The process has exited in the meantime.
     return undefined;
   }
 }

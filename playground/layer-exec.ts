@@ -28,16 +28,19 @@ interface LayerUse {
   readonly signal: AbortSignal;
 }
 
-/** Build the layer (the installed Debian packages of the hosts) unless it is in the cache. */
+/**
+ * Build the layer unless it is cached. The layer is a directory tree in which the Debian packages for the playground's
+ * hosts are installed.
+ */
 export async function prepareLayer(use: LayerUse): Promise<void> {
   await withLayer(use, () => Promise.resolve());
 }
 
 /**
- * Run a command with the packages of the layer: in a temporary root folder, with only a loopback network, and with the
- * checkout read-only at /opt/pgcm. The command uses the standard streams of the caller. When the command ends or is
- * aborted, its processes, mounts and files are removed. If this process is killed, the kernel ends the command, and the
- * next call removes the files.
+ * Run a command in a temporary root file system that contains the layer's packages. The only network interface is
+ * loopback, and the checkout is mounted read-only at /opt/pgcm. The command inherits stdin, stdout and stderr. When it
+ * exits or is aborted, its processes, mounts and files are removed. If this process is killed, the kernel kills the
+ * command too, and the next call removes the files.
  * @returns the exit status, as in a shell
  */
 export async function runInLayer(argv: readonly string[], use: LayerUse): Promise<number> {
@@ -65,7 +68,7 @@ export async function runInLayer(argv: readonly string[], use: LayerUse): Promis
     mkdirSync(layerWork);
     const variables = Object.entries(use.environment).filter(([name]) => handedOn.test(name));
     const child = spawn(
-      // When this process ends, for whatever reason, the kernel kills unshare. Then the kernel also kills the command.
+      // When this process exits for any reason, the kernel kills the `unshare` process, and the command with it.
       'setpriv',
       [
         ...[
@@ -101,7 +104,9 @@ export async function runInLayer(argv: readonly string[], use: LayerUse): Promis
   });
 }
 
-/** Returns the folder of the extra PostgreSQL version in PGCM_POSTGRESQL, or '' if this variable is not set. */
+/**
+ * Returns the folder of the extra PostgreSQL version that PGCM_POSTGRESQL selects, or '' if this variable is not set.
+ */
 function addedPostgresql(environment: NodeJS.ProcessEnv): string {
   const version = environment['PGCM_POSTGRESQL'] ?? '';
   return version === '' ? '' : condaFolder('postgresql', version, environment);

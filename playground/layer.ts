@@ -23,14 +23,13 @@ import { releaseOfThisRoot, type Release } from './release.js';
 /**
  * The "layer" is an overlayfs layer with the installed Debian packages. All hosts of the playground share it. The
  * "seed" is a prepared data directory, which each new Postgres node copies. If the hosts run the Debian release of this
- * machine, the overlay lies over this machine's root folder. For another release, mmdebstrap creates a root folder
- * first. The cache folder contains:
+ * machine, the layer sits on top of this machine's root file system. For another release, mmdebstrap first creates a
+ * root file system. The cache folder contains:
  *
  *     layers/KEY/upper     the files that apt-get changed
  *     layers/KEY/work/ID   a work folder for each running playground
  *     seeds/KEY/main       the data directory
- *     base                 the root folder that mmdebstrap created
- *     archives             downloaded .deb files
+ *     base                 the root file system that mmdebstrap created archives             downloaded .deb files
  *     layer.log, seed.log  output of the last build
  *     building/            an unfinished build; no host uses it
  */
@@ -38,8 +37,8 @@ export interface Layer {
   readonly directory: string;
   readonly seed: string;
   /**
-   * While this lock is held, no other command deletes the layer. Release the lock when the first process of the
-   * playground runs. From then on, other commands see that the layer is in use, and keep it.
+   * While this lock is held, no other command deletes the layer. Release the lock once the playground's first process
+   * has started. From then on, other commands see that the layer is in use, and keep it.
    */
   readonly lock: Lock;
 }
@@ -47,7 +46,7 @@ export interface Layer {
 export interface LayerRequest {
   readonly cache: string;
   /**
-   * A file of the checkout that lists packages to install in addition to docker/packages.txt. The cache has a folder
+   * A file in the repository that lists packages to install in addition to docker/packages.txt. The cache has a folder
    * for each such file.
    */
   readonly packages?: string | undefined;
@@ -60,7 +59,7 @@ export interface LayerRequest {
 /** Part of the cache key. Increase it to force a new layer after you have changed what layer-build.sh installs. */
 const recipe = 3;
 const hostPackages = 'docker/packages.txt';
-/** How many layers stay in a cache folder. The same number of seeds stays, too. */
+/** Each cache folder keeps this many layers and this many seeds. */
 const keptInCache = 3;
 const aptDeadlineMs = 30 * 60_000;
 const seedDeadlineMs = 3 * 60_000;
@@ -133,7 +132,7 @@ export async function lockCache(
 
 /**
  * The name of the layer's folder in the cache. This name is a hash of everything that the layer depends on. A layer
- * over the root folder of this machine also depends on the packages that are installed on this machine.
+ * on top of this machine's root file system also depends on the packages installed there.
  */
 async function keyOfLayer(request: LayerRequest): Promise<string> {
   const { release, signal } = request;
@@ -163,8 +162,8 @@ function packages(file: string, release: Release): string[] {
 }
 
 /**
- * The names and contents of the files directly in docker/, except documentation. If one of these files changes, a new
- * seed is built, because docker/make-seed may use this file.
+ * The names and contents of the files directly in docker/, except documentation. docker/make-seed might use any of
+ * them, so any change triggers a rebuild of the seed.
  */
 function seedSources(): string[] {
   const folder = join(repository, 'docker');
@@ -176,8 +175,8 @@ function seedSources(): string[] {
 }
 
 /**
- * The size of a WAL file in MB. Each promotion adds a file, and pg_rewind copies all of them. So the tests use small
- * files. The benchmarks use the default of PostgreSQL.
+ * The WAL segment size in MB. The tests use small segments, because each promotion adds a segment and pg_rewind copies
+ * them all. The benchmarks use PostgreSQL's default.
  */
 function walSegment(): string {
   return process.env['PGCM_WAL_SEGMENT'] ?? '16';
@@ -270,7 +269,7 @@ export async function runBuildScript(
   { paths, log, signal, timeoutMs, logFile }: BuildOptions,
 ): Promise<number> {
   const child = spawn(
-    // When this process ends, for whatever reason, the kernel kills unshare. Then the kernel also kills the script.
+    // If this Node.js process exits for any reason, the kernel kills `unshare`, and the script with it.
     'setpriv',
     [
       '--pdeathsig',
@@ -313,7 +312,7 @@ export async function runBuildScript(
   return status;
 }
 
-/** Returns the root folder underneath this layer (the lower directory of the overlay). */
+/** Returns the root file system underneath this layer (the lower directory of the overlay). */
 export function baseOf(layer: string): string {
   const base = join(layer, '..', '..', 'base');
   return existsSync(base) ? base : '/';

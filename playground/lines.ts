@@ -2,9 +2,8 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 /**
- * Call `callback` for each line of a stream. The caller must handle the errors of the stream. readline emits each of
- * these errors a second time, and an error without a handler ends the program. So this function ignores the errors of
- * readline.
+ * Calls `callback` for each line of a stream. The caller must handle the stream's errors. readline re-emits these
+ * errors, and an unhandled error event would crash the process. So this function catches and discards the duplicates.
  */
 export function onLine(stream: Readable, callback: (line: string) => void): void {
   createInterface(stream).on('line', callback).on('error', ignore);

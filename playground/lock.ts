@@ -5,15 +5,15 @@ import { killGroup, toolEnvironment } from './exec.js';
 
 export interface Lock {
   readonly holder: number | undefined;
-  /** Aborted when the process that holds the lock has ended, for example because `down` has killed it. */
+  /** Aborted when the process that holds the lock exits, for example because `playground down` killed it. */
   readonly lost: AbortSignal;
   release(): void;
 }
 
 /**
- * Take an exclusive lock on a file. Node cannot call flock(2), so a child process holds the lock. The child reads from
- * a pipe, and exits when this process ends, even if this process is killed.
- * @param wait false: return undefined at once if another process has the lock
+ * Take an exclusive lock on a file. Node cannot call flock(2), so a child process holds the lock. The child blocks on a
+ * pipe from its parent, so it exits when the parent exits or is killed.
+ * @param wait whether to wait for a busy lock; if false, the function returns undefined instead
  */
 export async function takeLock(
   file: string,
@@ -40,14 +40,14 @@ export async function takeLock(
     child.once('exit', (code) => {
       lost.abort(
         new PlaygroundError(
-          `the command ended, because it lost the lock ${file}. Probably \`down\` killed the process that held the lock.`,
+          `the command was aborted because it lost the lock ${file}. \`playground down\` probably killed the process that held the lock.`,
         ),
       );
       if (code === busy) resolve(false);
       else
         reject(
           new PlaygroundError(
-            `cannot lock ${file}: ${complaint.trim() || (code === null ? 'flock was killed' : `flock ended with status ${code}`)}`,
+            `cannot lock ${file}: ${complaint.trim() || (code === null ? 'flock was killed' : `flock exited with status ${code}`)}`,
           ),
         );
     });

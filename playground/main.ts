@@ -1,4 +1,4 @@
-/** `npm run playground -- COMMAND`: a whole cluster on this machine. */
+/** The entry point of `npm run playground -- COMMAND`, which runs a whole cluster on this machine. */
 import { runCommand } from './cli/run.js';
 
 process.exitCode = await runCommand(process.argv.slice(2));

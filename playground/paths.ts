@@ -74,7 +74,7 @@ function usableFolder(variable: string, environment: NodeJS.ProcessEnv, preset: 
   const folder = resolve(environment[variable] ?? preset);
   if (!/^\/[\w./+@-]+$/.test(folder)) {
     throw new PlaygroundError(
-      `${variable}=${folder}: mount options will contain this path, so use only letters, digits and / . _ + @ -`,
+      `${variable}=${folder}: this path is used in mount options, so it must contain only letters, digits and / . _ + @ -`,
       2,
     );
   }

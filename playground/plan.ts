@@ -2,7 +2,7 @@
 
 export type HostKind = 'postgres' | 'app' | 'client';
 
-/** The resource agents that can run PostgreSQL. stock: ocf:heartbeat:pgsql. pgcm: pgcm's own agent. */
+/** The resource agents that can run PostgreSQL: ocf:heartbeat:pgsql (`stock`), or pgcm's own agent (`pgcm`). */
 export const agentNames = ['stock', 'pgcm'] as const;
 export type AgentName = (typeof agentNames)[number];
 

@@ -33,8 +33,8 @@ const capabilities = [
 ];
 
 /**
- * The root folder of a host is an overlay over the root folder of this machine. The overlay does not show file systems
- * that are mounted below /. So these folders must be on the same file system as /.
+ * Each playground host uses an overlay of this machine's root file system. The overlay does not show file systems that
+ * are mounted below /. So these folders must be on the same file system as /.
  */
 const partsOfRoot = ['/usr', '/etc', '/var', '/var/lib', '/opt', '/bin', '/lib', '/sbin'];
 
@@ -135,7 +135,7 @@ function attempt(file, args) {
   });
   if (result.status === 0) return '';
   const message = `${result.stderr ?? ''}`.trim().split('\n').at(-1);
-  return message || result.error?.message || `${file} ended with status ${result.status}`;
+  return message || result.error?.message || `${file} exited with status ${result.status}`;
 }
 
 function checkFileSystems() {

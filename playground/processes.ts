@@ -9,13 +9,13 @@ import type { PlaygroundPaths } from './paths.js';
 export interface MarkedProcess {
   readonly pid: number;
   readonly argv: readonly string[];
-  /** Whether this process is PID 1 of a PID namespace. When PID 1 ends, all processes of the namespace end. */
+  /** Whether this process is PID 1 of a PID namespace. When it exits, the kernel kills the whole namespace. */
   readonly isInit: boolean;
 }
 
 /**
- * The playground starts only these programs with a marker. Other programs, such as an editor, can have the same text in
- * their arguments, but `down` must not kill them.
+ * These are the only programs to which the playground passes a marker. Other programs, such as an editor, can have the
+ * same text in their arguments, but `down` must not kill them.
  */
 const markedPrograms = new Set(['unshare', 'sh', 'flock']);
 
@@ -67,7 +67,7 @@ function describe(pid: number): MarkedProcess | undefined {
       /^NSpid:\s*(.*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]?.split(/\s+/) ?? [];
     return { pid, argv, isInit: numbers.length > 1 && numbers.at(-1) === '1' };
   } catch {
-    // The process has ended in the meantime.
+    // The process has exited in the meantime.
     return undefined;
   }
 }
@@ -75,10 +75,10 @@ function describe(pid: number): MarkedProcess | undefined {
 /**
  * Kill every process with this marker and wait until all are gone.
  *
- * Kill the PID 1 of each namespace first. Its parent (`unshare`) then collects its exit status and ends by itself. If a
- * parent does not end by itself, the loop kills it later. A process that starts meanwhile is found, too, because a fork
- * copies the command line with the marker.
- * @param keep PID of a process that must live on
+ * Kill the PID 1 of each namespace first. Its parent (`unshare`) then reaps it and exits. If a parent does not exit,
+ * the loop kills it later. The loop also finds processes that are forked in the meantime, because they inherit the
+ * marker.
+ * @param keep PID of a process that must not be killed
  * @returns how many processes were killed
  * @throws PlaygroundError if a process still exists after timeoutMs
  */

@@ -40,9 +40,9 @@ export interface WorldStatus {
   readonly since: string;
   readonly phase: 'preparing' | 'ready' | 'failed';
   readonly error?: string;
-  /** If false, the power switch refuses to switch off hosts, so the cluster cannot fence a node. */
+  /** If false, the simulated fencing device refuses to switch off hosts, so the cluster cannot fence a node. */
   readonly fencingWorks: boolean;
-  /** How often the power switch has refused to power off a node since `up`. */
+  /** How many fencing requests have been refused since the playground was started. */
   readonly fencingRefused: number;
   readonly hosts: readonly HostStatus[];
 }

@@ -12,7 +12,7 @@ const lockFile = '/var/lib/postgresql/tmp/PGSQL.lock';
 
 const primaryWithinMs = 30_000;
 const startedWithinMs = 60_000;
-/** If the stock agent lets a standby start, Pacemaker shows this standby within this time. */
+/** If Pacemaker does not list a node as a standby within this time, assume that the stock agent refuses to start it. */
 const standbyWithinMs = 10_000;
 const stoppedWithinMs = 30_000;
 const copiedWithinMs = 120_000;
@@ -58,8 +58,8 @@ async function readmit(playground: Playground, name: string, via: string): Promi
 }
 
 /**
- * Waits until crm_mon shows the primary, which happens a moment after the promotion. rejoin() needs the name, because
- * the primary also has a lock file, and must keep it.
+ * Waits until crm_mon shows the primary, which happens a moment after the promotion. rejoin() must know which node to
+ * skip: the running primary has a lock file too, and must keep it.
  */
 async function waitForPrimary(playground: Playground, node: string): Promise<string> {
   const deadline = performance.now() + primaryWithinMs;
@@ -78,7 +78,7 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
   const { status, stdout, stderr } = await playground.exec(host, argv);
   if (status !== 0) {
     throw new PlaygroundError(
-      `${host}: '${argv.join(' ')}' ended with status ${status}: ${stderr.trim() || stdout.trim()}`,
+      `${host}: '${argv.join(' ')}' exited with status ${status}: ${stderr.trim() || stdout.trim()}`,
     );
   }
 }
@@ -118,7 +118,8 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   );
   if (status !== 0)
     throw new PlaygroundError(`${lost}: cannot copy the data from ${primary.name}: ${stderr.trim()}`);
-  // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Remove it.
+  // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Lift the
+  // ban.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
   // Pacemaker may have tried to start PostgreSQL before the copy was complete. If this attempt fails after `readmit` has
   // cleared the earlier failures, Pacemaker keeps PostgreSQL down. So readmit the node again if it does not stream.
@@ -127,7 +128,7 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
     if (await streams(playground, lost, primary.name)) return true;
   }
   throw new PlaygroundError(
-    `rebuild: ${lost} has new data, but does not stream from ${primary.name} after ${maxReadmissions} attempts`,
+    `rebuild: ${lost} has a fresh base backup, but does not stream from ${primary.name} after ${maxReadmissions} attempts`,
   );
 }
 

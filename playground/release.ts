@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { PlaygroundError } from './errors.js';
 import { repository } from './paths.js';
 
-/** A Debian release that the hosts can run. docker/releases.txt lists all such releases. */
+/** A Debian release that the playground's hosts can run. docker/releases.txt lists all such releases. */
 export interface Release {
   /** Debian's code name, for example trixie. */
   readonly name: string;

@@ -22,7 +22,7 @@ export interface UpOptions {
   readonly nodes?: number | undefined;
   /** The cluster manager. The default is 'pacemaker'. */
   readonly cluster?: ClusterName | undefined;
-  /** Number of application hosts. With Pacemaker: 0 to 9, by default 1. With Patroni: 1 to 9, by default 2. */
+  /** Number of application hosts. The range is 0 to 9 (default 1), or 1 to 9 with Patroni (default 2). */
   readonly apps?: number | undefined;
   /** Whether a power loss discards unsynced writes ('losing') or not ('keeping', the default). */
   readonly disks?: DiskKind | undefined;
@@ -36,15 +36,18 @@ export interface UpOptions {
    * set, the default is the release of this machine.
    */
   readonly release?: string | undefined;
-  /** The hosts run pgcm from this compiled checkout. The default is the checkout that contains this program. */
+  /**
+   * Path of the checkout from which the hosts run pgcm. It must already be built. The default is the checkout that
+   * contains this program.
+   */
   readonly repository?: string | undefined;
   /** The resource agent that runs PostgreSQL. Only with Pacemaker. The default is 'pgcm'. */
   readonly agent?: AgentName | undefined;
-  /** Only with Patroni: settings that `patronictl edit-config` would change. See patroniDefaults. */
+  /** Patroni's dynamic configuration, as in `patronictl edit-config`. Overrides `patroniDefaults`. */
   readonly patroni?: PatroniSettings | undefined;
   /** With 'hosts', `up` returns as soon as every host has booted, without waiting for a working cluster. */
   readonly until?: 'hosts' | 'cluster' | undefined;
-  /** Runs other software instead of pgcm on the hosts, such as pg_auto_failover. Only with `until: 'hosts'`. */
+  /** Makes the hosts run other software, such as pg_auto_failover, instead of pgcm. Requires `until: 'hosts'`. */
   readonly instead?: OtherSetup | undefined;
   /** How long to wait for the cluster after the hosts have booted. The default is 180 s. */
   readonly timeoutMs?: number | undefined;
@@ -144,7 +147,7 @@ function inRange(option: string, value: number, least: number): number {
   throw new PlaygroundError(`${option}: ${value} is not a whole number from ${least} to ${maxHosts}`, 2);
 }
 
-/** Prevents a second `up` of the same playground, both during the first `up` and after its success. */
+/** Takes the playground's lock. Fails if another `up` is starting this playground, or if it is already up. */
 async function takeName(paths: PlaygroundPaths): Promise<Lock> {
   makePrivate(paths.directory);
   const lock = await takeLock(paths.lock, paths.marker, false);
@@ -214,7 +217,7 @@ async function waitForCluster(
       log(`waiting for ${missing}`);
       [said, saidAt] = [missing, now];
     }
-    // The check itself uses the processor. Pause for twice as long as the check took, so that the hosts can boot.
+    // The check competes with the hosts for CPU. Sleep twice as long as it took, to leave most of the CPU to them.
     await delay(Math.max(pollMs, 2 * (now - looked)), undefined, { signal });
   }
 }

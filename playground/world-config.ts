@@ -3,20 +3,19 @@ import type { ClusterName } from './clusters/kinds.js';
 import type { AgentName, HostPlan } from './plan.js';
 
 /**
- * 'losing': in a power loss, the data directory, etcd and Pacemaker lose everything that was not synced.
- * 'keeping': nothing is lost.
+ * With 'losing', a power loss discards the unsynced writes of PostgreSQL, etcd and Pacemaker. With 'keeping', nothing
+ * is lost.
  */
 export type DiskKind = 'keeping' | 'losing';
-/** 'playground': the power switch of the playground fences nodes. 'none': the cluster has no fencing. */
+/** With 'playground', nodes are fenced through a simulated power switch. 'none' disables fencing. */
 export type FencingKind = 'playground' | 'none';
 
 /** Settings of Patroni, for example `{ ttl: 20 }`. */
 export type PatroniSettings = Readonly<Record<string, string | number | boolean>>;
 
 /**
- * The settings of a playground. `up` writes it to world.json, and the daemon of the playground reads this file when it
- * starts. Commands that delete old folders of the package cache also read this file, because they must keep the folders
- * that the playground uses.
+ * The settings of a playground. `playground up` writes them to world.json, and the daemon of the playground reads this
+ * file when it starts. Commands that prune the package cache also read it, to see which folders are still in use.
  */
 export interface WorldConfig {
   readonly name: string;
@@ -36,7 +35,7 @@ export interface WorldConfig {
   readonly node: string;
   /** Folder in the package cache that contains the Debian packages of the hosts (see layer.ts). */
   readonly layer: string;
-  /** Folder in the package cache that contains the data directory that new Postgres nodes copy. */
+  /** Folder in the package cache with a ready-made data directory. New Postgres nodes start from a copy of it. */
   readonly seed: string;
   /** Code name of the Debian release that the hosts run. */
   readonly release: string;
@@ -46,8 +45,8 @@ export interface WorldConfig {
   /** Used only with Patroni. */
   readonly patroni: PatroniSettings;
   /**
-   * The playground mounts the layer as an overlay. This is the workdir of that overlay. It must be on the same file
-   * system as the layer, and no other mount may use it.
+   * The playground mounts the folder `layer` with overlayfs. This is the workdir of that overlay. It must be on the
+   * same file system as `layer`, and no other mount may use it.
    */
   readonly layerWork: string;
   readonly disks: DiskKind;

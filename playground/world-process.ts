@@ -21,17 +21,17 @@ import { endMarked, findWorld, layerUsers } from './processes.js';
 import { readWorldConfig, type WorldConfig, writeWorldConfig } from './world-config.js';
 
 /**
- * Starts and ends the "world" of a playground, and sends requests to it. The world is the set of namespaces that
+ * Starts and stops the "world" of a playground, and sends requests to it. The world is the set of namespaces that
  * contain all hosts. A daemon inside the world (world/main.ts) switches the hosts on and off.
  */
 
 const namespaces = ['--mount', '--pid', '--net', '--uts', '--ipc', '--fork', '--mount-proc'];
 const endDeadlineMs = 30_000;
 
-/** Start the world in the background. It keeps running after this process has ended, until endWorld() ends it. */
+/** Start the world in the background. It outlives this process, and runs until endWorld() kills it. */
 export function startWorld(paths: PlaygroundPaths, config: WorldConfig): void {
   makePrivate(paths.world);
-  // Write the configuration before creating `layerWork`: endWorld() needs it to find and delete that folder.
+  // Write the configuration file first. Without it, endWorld() could not find and delete the folder `layerWork`.
   writeWorldConfig(paths.config, config);
   mkdirSync(config.layerWork, { recursive: true });
   const log = openSync(join(paths.logs, 'world.log'), 'a');
@@ -49,7 +49,7 @@ export function startWorld(paths: PlaygroundPaths, config: WorldConfig): void {
 }
 
 /**
- * End all processes of this playground, whatever state it is in, and delete its files.
+ * Kill all processes of this playground, whatever state it is in, and delete its files.
  * @returns false if there was no such playground
  */
 export async function endWorld(paths: PlaygroundPaths): Promise<boolean> {
@@ -57,13 +57,13 @@ export async function endWorld(paths: PlaygroundPaths): Promise<boolean> {
   const killed = await endMarked(paths.marker, endDeadlineMs);
   removeLayerWork(paths);
   await removeCgroup(paths);
-  // This process does not see the mounts of the world, so this line deletes no files inside them.
+  // The world's mounts are in another mount namespace, so this recursive delete cannot descend into them.
   rmSync(paths.directory, { recursive: true, force: true });
   removeIfEmpty(dirname(paths.directory));
   return existed || killed > 0;
 }
 
-/** Remove what a killed `up` or a reboot has left behind. The caller must hold the lock of this playground. */
+/** Clean up after a reboot, or after `playground up` was killed. The caller must hold the lock of this playground. */
 export async function clearLeftovers(paths: PlaygroundPaths, lockHolder: number | undefined): Promise<void> {
   await endMarked(paths.marker, endDeadlineMs, lockHolder);
   removeLayerWork(paths);
@@ -77,7 +77,7 @@ function removeLayerWork(paths: PlaygroundPaths): void {
   try {
     rmSync(readWorldConfig(paths.config).layerWork, { recursive: true, force: true });
   } catch (error) {
-    // `up` was killed before it had written the whole configuration. Then the folder `layerWork` does not exist yet.
+    // If the configuration file is missing or incomplete, `playground up` was killed before it created `layerWork`.
     if (error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'ENOENT') return;
     throw error;
   }
@@ -93,7 +93,7 @@ function removeIfEmpty(folder: string): void {
 }
 
 /**
- * @returns the PID of the world's first process, as this machine sees it
+ * @returns the PID of the world's first process, as seen from outside the world
  * @throws PlaygroundError if the playground is not up
  */
 export function requireWorld(paths: PlaygroundPaths): number {

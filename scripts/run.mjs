@@ -14,7 +14,7 @@ import { notTested, parseTestArguments, runTests } from './test/stages.mjs';
 const help = `Usage: npm run demo|playground|bench|model|torture|test:faults|package -- [ARGS]
        npm test -- [all|PART...] [PATTERN]
 
-These preparations run before each command. A preparation is skipped if the command does not need it, or if nothing
+The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
 has changed since the last run.
   machine        checks whether this machine can run a cluster, and lists what is missing
   dependencies   installs the npm packages (npm ci)
@@ -43,7 +43,7 @@ Arguments of npm test
                  the tests whose name matches are run.
   If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1.
 
-If a command needs root, and you are not root, the command starts itself again with sudo.
+If a command needs root, and you are not root, the command reruns itself with sudo.
 
 Exit status
   0  the command succeeded

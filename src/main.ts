@@ -3,14 +3,14 @@ import type { Output } from './cli/context.js';
 import { run } from './cli/run.js';
 import { abortOnSignals } from './util/interrupt.js';
 
-/** The program that reads stdout or stderr may end at any time. This must not interrupt a failover. */
+/** The program that reads stdout or stderr can exit at any time. That must not interrupt a switchover. */
 function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
   const out: Output & { failure?: Error } = {
     write: (text) => void stream.write(text),
     isTerminal: stream.isTTY,
   };
   stream.on('error', (error: NodeJS.ErrnoException) => {
-    // EPIPE: the reader has ended, as in `pgcm show-config | head`. EIO: the terminal was closed.
+    // EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was closed.
     if (error.code !== 'EPIPE' && error.code !== 'EIO') out.failure = error;
   });
   return out;

@@ -11,8 +11,8 @@ import type { Sighting } from '../route-figures.js';
 const followed = { pollInterval: 60_000, getTimeout: 3_000 };
 
 /**
- * Notes when each proxy confirms in etcd that it uses a new route (address of the primary). A failover waits for the
- * same confirmations.
+ * Records the time at which each proxy confirms in etcd that it uses a new route (address of the primary). These are
+ * the confirmations that `pgcm failover` waits for in a switchover.
  */
 export class Acknowledgements {
   readonly sightings: Sighting[] = [];
@@ -53,7 +53,7 @@ export class Acknowledgements {
       const { id, route } = proxyState.parse(value, key);
       if (route === undefined) continue;
       const revision = Number(route.revision);
-      // The proxy has not confirmed a new route. It has only updated another field of its key in etcd.
+      // Ignore updates in which the proxy reports the same route as before.
       if (this.#newest.get(id) === revision) continue;
       this.#newest.set(id, revision);
       this.sightings.push({ proxy: id, revision, at });

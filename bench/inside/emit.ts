@@ -25,14 +25,13 @@ export class Emitter {
 }
 
 /**
- * @returns a signal that is aborted by SIGTERM, SIGINT or SIGHUP, when nobody reads the output any more, or after
- * `seconds`
+ * @returns a signal that aborts when stdout is closed, when `seconds` have passed, or on SIGTERM, SIGINT or SIGHUP
  */
 export function stopSignal(seconds: number): AbortSignal {
   const controller = new AbortController();
   const stop = (): void => controller.abort();
   process.on('SIGTERM', stop).on('SIGINT', stop).on('SIGHUP', stop);
-  // The pipe breaks when the benchmark has ended. Then nobody reads the records.
+  // Writing to stdout fails once the benchmark, which reads it, has exited.
   process.stdout.on('error', stop);
   return AbortSignal.any([controller.signal, AbortSignal.timeout(seconds * 1_000)]);
 }

@@ -20,8 +20,8 @@ const choosing: ClientConfig = {
 
 /**
  * One benchmark client. It makes autocommit inserts at a fixed pace over one connection, one at a time. It never
- * repeats a failed insert. Failed statements, lost connections and failed attempts to connect are recorded as failures.
- * After an ERROR of the server, the client keeps its connection. After any other failure, it connects again.
+ * retries a failed insert. Failed statements, lost connections and failed attempts to connect are recorded as failures.
+ * After an ERROR from the server, the client keeps its connection. After any other failure, it connects again.
  */
 export class LoadClient {
   #connection: Client | undefined;
@@ -159,8 +159,8 @@ function statement(table: string, id: number, client: number): [string, unknown[
 }
 
 /**
- * Whether the connection still works after this error. The connection works after an ERROR from the server, but not
- * after any other error (FATAL, timeout, socket error).
+ * Whether the connection still works after this error. It survives an ERROR from the server, but not a FATAL, a timeout
+ * or a socket error.
  */
 function survives(error: unknown): boolean {
   return (error as { severity?: string }).severity === 'ERROR';

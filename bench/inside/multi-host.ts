@@ -34,7 +34,7 @@ async function takesWrites(session: Session): Promise<boolean> {
     writable = row?.transaction_read_only === 'off';
     return writable;
   } finally {
-    // Do not wait, because a hanging host never answers.
+    // Do not await end(): it would never return if the host hangs.
     if (!writable) void session.end().catch(() => undefined);
   }
 }

@@ -24,7 +24,7 @@ while (!stop.aborted) {
   if (record.kind !== last) emitter.emit(record);
   last = record.kind;
   const ended = machineClock();
-  // Pause for at least as long as the check took, so that this program does not slow down the promotion.
+  // Pause for at least as long as the check took, so that the checks do not slow down a server that is being promoted.
   const pause = Math.max(begun + config.intervalMs - ended, ended - begun);
   await delay(pause, undefined, { signal: stop }).catch(() => undefined);
   const now = machineClock();
@@ -63,7 +63,7 @@ async function connect(): Promise<Client> {
     connectionTimeoutMillis: timeoutMs,
     query_timeout: timeoutMs,
   });
-  // Without this listener, a lost connection would end the program. The next check notices the loss.
+  // Without this listener, a lost connection would crash the program. The next check notices the loss.
   client.on('error', () => undefined);
   await client.connect();
   return client;

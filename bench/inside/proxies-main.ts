@@ -1,6 +1,6 @@
 /**
- * Runs on the client host and starts many instances of `pgcm proxy`, each with a simulated PgBouncer. Usage:
- * proxies-main.js CONFIG (ProxiesConfig as JSON)
+ * Runs on the benchmark's client host and starts many instances of `pgcm proxy`, each with a simulated PgBouncer.
+ * Usage: proxies-main.js CONFIG (ProxiesConfig as JSON)
  */
 import { setMaxListeners } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -31,7 +31,7 @@ const etcd = createEtcd(etcdOptions(config, ''), log);
 /** Aborted when all proxies are registered. This stops the watch on their registrations in etcd. */
 const registered = new AbortController();
 const registry = new EtcdProxyRegistry(etcd, followed, log);
-// Every proxy listens to this signal, so switch off Node's warning about many listeners.
+// Every proxy adds a listener to `stop`, so disable Node's warning about too many listeners.
 setMaxListeners(0, stop);
 try {
   const names = Array.from(

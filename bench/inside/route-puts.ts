@@ -14,11 +14,11 @@ import type { Acknowledgements } from './acknowledgements.js';
  */
 export const limitMs = 10_000;
 /**
- * The pause before the next route is published. It starts when all proxies have confirmed the current route, or after
+ * The delay before the next route is published. It starts when all proxies have confirmed the current route, or after
  * `limitMs`.
  */
 const restMs = 300;
-/** This many routes are published in quick succession at the end. */
+/** The benchmark ends by publishing this many routes in quick succession. */
 const burst = 5;
 
 export interface RoutePutsParts {
@@ -74,7 +74,7 @@ export class RoutePuts {
 
   async #one(inBurst: boolean): Promise<void> {
     const { etcd, routes, signal } = this.#parts;
-    // Wait until etcd has a leader. The time of an election is not a part of the measurement.
+    // Wait until etcd has a leader, so that the measurement does not include the election.
     const now = await this.#answered(() => routes.read(signal));
     const expected = now.kind === 'missing' ? 0n : now.kind === 'bad' ? now.revision : now.route.revision;
     this.#count += 1;
@@ -99,7 +99,7 @@ export class RoutePuts {
 
   #took(): string {
     const last = this.puts.at(-1);
-    return `waited ${Math.round(machineClock() - (last?.at ?? 0))} ms for the confirmations of all proxies`;
+    return `waited ${Math.round(machineClock() - (last?.at ?? 0))} ms for all proxies to confirm`;
   }
 
   async #allAcknowledge(): Promise<void> {

@@ -1,7 +1,7 @@
 /**
- * Measures how fast proxies apply a new address of the primary (route). Runs in a separate root file system in which
- * etcd is installed, and starts three etcd members there. Usage: routes-main.js CONFIG (RoutesConfig as JSON). The last
- * line of the output is the report.
+ * Measures how fast proxies apply a new route (the address of the primary). Runs in a separate root file system in
+ * which etcd is installed, and starts three etcd members there. Usage: routes-main.js CONFIG (RoutesConfig as JSON).
+ * The last line of the output is the report.
  */
 import { EtcdServers } from '../../test/contract/etcd-server.js';
 import { runProgram } from '../program.js';

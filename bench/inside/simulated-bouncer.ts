@@ -2,8 +2,8 @@ import { ftruncateSync, openSync, readFileSync, readSync, writeSync } from 'node
 import type { Bouncer, BouncerDatabase } from '../../src/domain/bouncer.js';
 
 /**
- * `config`: the config file, written by the proxy. `pause`: the file in which the simulated PgBouncer stores whether it
- * is paused.
+ * `config` is the config file that the proxy writes. `pause` is the file in which the simulated PgBouncer stores
+ * whether it is paused.
  */
 export interface BouncerFiles {
   readonly config: string;
@@ -14,9 +14,9 @@ const loginRetryOfFile = '15';
 
 /**
  * Behaves like the admin console of a PgBouncer with one database and no clients. RELOAD reads the config file. PAUSE
- * and RESUME write a file and read it back. So PAUSE and RESUME take some time, as with a real PgBouncer. All file
- * operations are synchronous, because this needs the least CPU time. Many simulated PgBouncers and their proxies share
- * one process.
+ * and RESUME write a file and read it back. So PAUSE and RESUME take some time, as with a real PgBouncer. Many
+ * simulated PgBouncers and their proxies share one process, so CPU time is scarce. The file operations are synchronous
+ * because that is cheapest.
  */
 export class SimulatedBouncer implements Bouncer {
   #databases: readonly BouncerDatabase[] = [];

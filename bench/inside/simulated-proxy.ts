@@ -72,7 +72,7 @@ export class SimulatedProxy implements Service {
     return new SimulatedProxy(name, etcd, daemon);
   }
 
-  /** The route (address of the primary) that PgBouncer used at the proxy's last successful check. */
+  /** The route (address of the primary) that the proxy last verified to be active in PgBouncer. */
   get verified(): Latest<VerifiedRoute | undefined> {
     return this.daemon.proxy.verified;
   }
@@ -88,7 +88,7 @@ export class SimulatedProxy implements Service {
 }
 
 /**
- * Spreads the proxies over the etcd members: proxies with consecutive numbers begin with different endpoints (see
+ * Spreads the proxies over the etcd members: the number in a proxy's name decides which endpoint it tries first (see
  * docs/scale.md).
  */
 export function etcdOptions({ endpoints }: ProxiesConfig, name: string): EtcdOptions {
@@ -97,7 +97,7 @@ export function etcdOptions({ endpoints }: ProxiesConfig, name: string): EtcdOpt
   return { endpoints: rotated, namespace: '', ...etcdTimes };
 }
 
-/** Drops messages of the level info. A thousand proxies would log too much during a switchover. */
+/** Drops log messages with `level=info`. A thousand proxies would log too much during a switchover. */
 export function warningsOnly(log: Log): Log {
   return {
     info: () => undefined,

@@ -10,13 +10,13 @@ export interface Contender {
   readonly name: string;
   /** The options with which the test cluster (the playground) is started. */
   readonly up: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead'>;
-  /** The report contains the versions of these Debian packages. The version of PostgreSQL is always added. */
+  /** The Debian packages whose versions the benchmark report lists, in addition to PostgreSQL's. */
   readonly packages: readonly string[];
   readonly methods: readonly ConnectionMethod[];
   /** Waits until the cluster works. Call this after its hosts have been powered on. */
   begin(playground: Playground, signal: AbortSignal): Promise<void>;
   /**
-   * Does a planned switchover as the documentation of the manager recommends. @throws Refused if the manager refuses
+   * Runs a planned switchover the way the manager's documentation recommends. @throws Refused if the manager refuses
    */
   move(playground: Playground, primary: HostStatus, signal: AbortSignal): Promise<void>;
   /** Waits until the cluster is healthy again after a switchover. */
@@ -27,7 +27,7 @@ export interface Contender {
 
 /** How clients find the primary. Each method is measured separately on the same cluster. */
 export interface ConnectionMethod {
-  /** The key in the report. */
+  /** Identifies this method in the benchmark report. */
   readonly key: string;
   readonly title: string;
   /** Changes the settings of the cluster for this method. */
@@ -55,8 +55,9 @@ export function multiHost(nodes: readonly HostStatus[], clients: number): readon
 
 /**
  * Makes TCP connections to a dead node fail after a few seconds. In libpq, the connection parameter
- * tcp_user_timeout=3000 does this. The driver of our clients has no such parameter, so this function changes a kernel
- * setting on the client host. For this, it mounts /proc again, because the existing /proc/sys is read-only.
+ * tcp_user_timeout=3000 does this. The benchmark's driver has no such parameter, so this function lowers the sysctl
+ * tcp_retries2 on the client host. /proc/sys is read-only there, so the value is written through a second mount of
+ * procfs.
  */
 export async function giveUpOnSilence(playground: Playground): Promise<void> {
   const script =

@@ -3,7 +3,7 @@ import { patroni } from './patroni.js';
 import { pgAutoFailover } from './pg-auto-failover.js';
 import { pgcm } from './pgcm.js';
 
-/** All cluster managers in the comparison, in the order of the table in the report. */
+/** The cluster managers that the benchmark compares, in the order in which it reports them. */
 export const contenders: readonly Contender[] = [
   pgcm({
     name: 'pgcm-stock',

@@ -27,18 +27,18 @@ export interface ObserveOptions {
 }
 
 /**
- * How long the clients write before the switchover or the power loss. They write for the same time again after the
- * recovery.
+ * How long the clients write before the switchover or the power loss. After the recovery, they keep writing for just as
+ * long.
  */
 const leadMs = 3_000;
 const pollMs = 50;
 /**
- * If the clients cannot write again within this time, the benchmark gives up. All cluster managers fail over faster
- * than this, even with their default timeouts.
+ * If the clients have not resumed writing within this time, the benchmark gives up. All cluster managers fail over
+ * faster than this, even with their default timeouts.
  */
 const recoveredWithinMs = 150_000;
 
-/** @throws if there is no new primary, or if a client cannot write again */
+/** @throws if there is no new primary, or if a client does not resume writing */
 export async function observe(
   playground: Playground,
   contender: Contender,

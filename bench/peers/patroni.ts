@@ -16,8 +16,8 @@ import { missingReplication, primaryOf } from './replication.js';
 const config = '/etc/patroni/config.yml';
 const cluster = 'playground';
 /**
- * HAProxy has one port for each set of timeouts. `documented` uses Patroni's defaults. `tuned` uses the minimum values
- * in Patroni's documentation.
+ * HAProxy has one port for each set of timeouts. `documented` uses Patroni's defaults. `tuned` uses the lowest values
+ * that Patroni's documentation allows.
  */
 const ports = { documented: 5000, tuned: 5001 } as const;
 const times = {
@@ -33,8 +33,8 @@ const commandMs = 60_000;
 type Times = keyof typeof times;
 
 /**
- * Patroni with etcd on the Postgres nodes. HAProxy on the application host finds the primary through Patroni's REST
- * API.
+ * In this benchmark setup, Patroni and etcd run on the Postgres nodes. HAProxy on the application host finds the
+ * primary through Patroni's REST API.
  */
 export const patroni: Contender = {
   name: 'patroni',
@@ -93,7 +93,7 @@ async function replacePgcm(playground: Playground): Promise<void> {
   for (const argv of commands) {
     const { status, stderr } = await playground.exec('app01', argv);
     if (status !== 0)
-      throw new Error(`app01: ${argv.join(' ')} ended with status ${status}: ${stderr.trim()}`);
+      throw new Error(`app01: ${argv.join(' ')} exited with status ${status}: ${stderr.trim()}`);
   }
 }
 
@@ -113,7 +113,7 @@ async function setTimes(playground: Playground, which: Times, signal: AbortSigna
   await delay(settingsTakeMs, undefined, { signal });
 }
 
-/** Lets Patroni choose the new primary, which is the synchronous standby. */
+/** Runs a switchover without naming a candidate. Patroni then picks the synchronous standby. */
 async function move(playground: Playground, { name }: HostStatus): Promise<void> {
   const nodes = await playground.hosts('postgres');
   const other = nodes.find((node) => node.name !== name)?.name ?? name;
@@ -126,11 +126,14 @@ async function patronictl(playground: Playground, node: string, ...args: string[
   const argv = asPostgres('patronictl', '-c', config, ...args);
   const { status, stdout, stderr } = await playground.exec(node, argv, { timeoutMs: commandMs });
   if (status !== 0)
-    throw new Error(`${node}: patronictl ${args.join(' ')} ended with status ${status}: ${stderr}`);
+    throw new Error(`${node}: patronictl ${args.join(' ')} exited with status ${status}: ${stderr}`);
   return `${stdout}\n${stderr}`;
 }
 
-/** Checks Patroni, PostgreSQL and HAProxy. Describes the first problem, or returns undefined if all is well. */
+/**
+ * Checks Patroni, PostgreSQL and HAProxy. Returns the first thing that we are still waiting for, or undefined if
+ * everything is ready.
+ */
 async function missing(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');
   const view = await look(playground, nodes[0]?.name ?? '');

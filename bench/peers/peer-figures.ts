@@ -19,7 +19,7 @@ export interface PeerRun {
   readonly errorsPerClient: number;
   readonly lost: number;
   readonly doubt: number;
-  /** Acknowledged statements per second of the slowest client before the switchover or the power loss. */
+  /** The slowest client's throughput before the switchover or power loss, in acknowledged statements per second. */
   readonly rate: number;
 }
 
@@ -31,7 +31,7 @@ export interface PeerFigures {
   /** Errors per run. */
   readonly errors: Spread;
   readonly errors_per_client_max: number;
-  /** Total of all runs. */
+  /** Acknowledged writes that are missing on the new primary, summed over all runs. */
   readonly lost: number;
   readonly doubt: number;
 }

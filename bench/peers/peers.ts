@@ -19,7 +19,7 @@ export interface PeersOptions {
   readonly only: readonly string[];
   /** The name of the playground (test cluster). Each cluster manager gets a new playground with this name. */
   readonly name: string;
-  /** The Debian release of the hosts. UpOptions describes the default. */
+  /** The Debian release of the hosts. Defaults to PGCM_RELEASE if set, or else to this machine's release. */
   readonly release: string | undefined;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
@@ -107,7 +107,7 @@ async function measureMethod(
   return { key: method.key, title: method.title, figures: summarisePeer(found) };
 }
 
-/** Tries again if the manager refuses the switchover, because then the cluster is unchanged. */
+/** Retries if the cluster manager refuses the switchover. This is safe: a refusal leaves the cluster unchanged. */
 async function observeWithRetries(
   playground: Playground,
   contender: Contender,

@@ -18,7 +18,7 @@ const shorterTimes = {
  */
 const shorterPartitionTimeout = 5;
 
-/** The monitor runs on this host. */
+/** The host that runs pg_auto_failover's monitor. */
 const monitor = 'app01';
 const beginsWithinMs = 120_000;
 const settlesWithinMs = 120_000;
@@ -79,7 +79,7 @@ async function autoctl(playground: Playground, host: string, ...args: string[]):
   const argv = asPostgres('env', `PGDATA=${playground.postgres.data}`, 'pg_autoctl', ...args);
   const { status, stdout, stderr } = await playground.exec(host, argv, { timeoutMs: commandMs });
   if (status !== 0)
-    throw new Error(`${host}: pg_autoctl ${args.join(' ')} ended with status ${status}: ${stderr}`);
+    throw new Error(`${host}: pg_autoctl ${args.join(' ')} exited with status ${status}: ${stderr}`);
   return stdout;
 }
 
@@ -90,7 +90,7 @@ interface NodeState {
   readonly assigned_group_state: string;
 }
 
-/** Checks the monitor and PostgreSQL. Describes the first problem, or returns undefined if all is well. */
+/** Checks the monitor and PostgreSQL. Returns what we are still waiting for, or undefined if the cluster is ready. */
 async function missing(playground: Playground): Promise<Missing> {
   const states = JSON.parse(
     await autoctl(playground, monitor, 'show', 'state', '--json'),

@@ -7,14 +7,17 @@ import { spreadClients } from '../under-load.js';
 import { Refused, type Contender } from './contender.js';
 
 /**
- * How long to wait until the cluster is healthy again. `pgcm failover` ends when the old primary streams as a standby,
- * but Pacemaker notices this only some seconds later.
+ * How long to wait until the cluster is healthy again. `pgcm failover` exits once the old primary is streaming as a
+ * standby, but Pacemaker notices this only some seconds later.
  */
 const rejoinMs = 20_000;
 /** The exit status of `pgcm failover` when a check refuses the switchover. */
 const refused = 3;
 
-/** Describes one setup of pgcm for the comparison: pgcm alone, with Patroni, or with Pacemaker. */
+/**
+ * Describes one setup of pgcm for the benchmark that compares it with other tools: pgcm alone, with Patroni, or with
+ * Pacemaker.
+ */
 export function pgcm(
   manager: Pick<Contender, 'name' | 'up' | 'packages'> & { readonly key: string; readonly title: string },
 ): Contender {

@@ -13,7 +13,10 @@ export async function primaryOf(playground: Playground): Promise<HostStatus> {
   return first;
 }
 
-/** Checks that all other nodes stream from the primary, and that at least one of them is synchronous. */
+/**
+ * Checks that all other nodes stream from the primary, and that at least one of them is synchronous. Returns what is
+ * still missing, worded to follow "waiting for", or undefined if both are true.
+ */
 export async function missingReplication(playground: Playground): Promise<Missing> {
   const primary = await primaryOf(playground);
   const standbys = (await playground.hosts('postgres')).length - 1;

@@ -1,4 +1,4 @@
-/** Writes the comparison as a Markdown table. Pure functions. */
+/** Formats the benchmark results of pgcm, Patroni and pg_auto_failover as a Markdown table. */
 import type { Spread } from '../measure.js';
 import type { PeerEvent } from './contender.js';
 import type { PeerFigures } from './peer-figures.js';

@@ -62,7 +62,7 @@ const optionTypes = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-/** For each of these options, the value of --cluster that it requires. */
+/** Options that work with only one value of --cluster. */
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */

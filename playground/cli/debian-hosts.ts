@@ -1,4 +1,4 @@
-/** The commands for a playground of Debian hosts with systemd, on which the package of pgcm can be installed. */
+/** The commands for a playground of Debian hosts with systemd, on which the pgcm package can be installed. */
 import { PlaygroundError } from '../errors.js';
 import type { Hosts } from '../hosts/hosts.js';
 import { bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
@@ -20,7 +20,7 @@ export async function bootHosts(
   const commands = isInstalled ? installed : ['exec pg01    # a shell on this host'];
   console.log(['Try:', ...[...commands, 'down'].map(command)].join('\n'));
   if (!isInstalled) {
-    console.log('The package of pgcm is in /root/pgcm.deb on each host. The README shows how to install it.');
+    console.log('The pgcm package is at /root/pgcm.deb on each host. The README shows how to install it.');
   }
 }
 
@@ -45,7 +45,7 @@ export async function obeyForHosts(hosts: Hosts, { command, positionals }: Argum
   }
 }
 
-/** Asks one host after another, until pgcm answers. */
+/** Runs `pgcm status` on each host in turn, and prints the first non-empty output. */
 async function printStatus(hosts: Hosts): Promise<number> {
   for (const host of Object.keys(readmeHosts)) {
     const { stdout } = await hosts.run(host, 'pgcm status').catch(() => ({ stdout: '' }));
@@ -53,5 +53,5 @@ async function printStatus(hosts: Hosts): Promise<number> {
     process.stdout.write(stdout);
     return 0;
   }
-  throw new PlaygroundError('pgcm status answers on no host');
+  throw new PlaygroundError('could not get the output of "pgcm status" from any host');
 }

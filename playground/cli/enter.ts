@@ -2,9 +2,9 @@ import type { ChildProcess } from 'node:child_process';
 import { constants } from 'node:os';
 
 /**
- * Waits for a command that uses stdin, stdout and stderr of this process.
- * @param start starts the command. Its argument is true if this process has a terminal
- * @returns the exit status, as in a shell: 128 + N if signal N ended the command
+ * Runs a command that inherits stdin, stdout and stderr, and waits for it to exit.
+ * @param start a callback that spawns the command. `foreground` is true if stdin is a terminal
+ * @returns the exit status, as in a shell: 128 + N if signal N killed the command
  */
 export async function enter(
   start: (foreground: boolean) => ChildProcess | Promise<ChildProcess>,

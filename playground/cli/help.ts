@@ -1,12 +1,12 @@
 export const help = `Usage: npm run playground -- COMMAND [OPTIONS]
 
-Runs a complete PostgreSQL cluster on this machine. The cluster contains etcd, PgBouncer and pgcm. Pacemaker,
+Runs a complete PostgreSQL cluster on this machine. It includes etcd, PgBouncer and pgcm. Either Pacemaker,
 Patroni or pgcm itself runs PostgreSQL. Each host is a set of Linux namespaces with its own disk and its own network.
 The packages and settings of this machine stay as they are.
 
 Commands (NODE is the name of a host, for example pg01 or client01)
   up                   start a cluster and wait until it works
-  down                 remove the cluster completely, also after an \`up\` that failed or was interrupted
+  down                 remove the cluster completely, even after an \`up\` that failed or was interrupted
   status               show which hosts are on and which node is the primary
   exec NODE [CMD...]   run a command on a host, or open a shell if you give no command
   psql NODE [ARGS...]  run psql as the user postgres on a Postgres node
@@ -14,9 +14,9 @@ Commands (NODE is the name of a host, for example pg01 or client01)
   start NODE           switch a host on again, with the data on its disk
   cut NODE             unplug the network cable of a host; with Pacemaker, a Postgres node is then fenced, which
                        means that its power is switched off
-  heal NODE            plug the network cable of a host in again; if the host was powered off, also run \`start\`
-  fencing ok|fail      'fail' breaks the power switch, so that Pacemaker cannot power off a node;
-                       'ok' repairs the power switch
+  heal NODE            plug the network cable of a host back in; a host that was powered off still needs \`start\`
+  fencing ok|fail      'fail' breaks the fencing device, so that Pacemaker cannot power off a node;
+                       'ok' repairs the device
   layer ensure         install the Debian packages of the hosts into the package cache, unless they are there already
   layer exec -- CMD    run a command with these packages in a temporary root folder, without a network
   purge                like \`down\`, and also delete the cached packages
@@ -40,7 +40,7 @@ Options of \`up\`
   --release NAME       Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
   --installed          boot real Debian hosts with systemd, and install pgcm there with the commands of its README. This
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
-  --empty              boot the same hosts, and install nothing. The package of pgcm is in /root/pgcm.deb.
+  --empty              like --installed, but do not install pgcm. The package is at /root/pgcm.deb.
   --timeout SECONDS    how long to wait until the cluster works (180)
   --keep-on-failure    if the cluster does not start, do not remove the playground, so that you can look for the cause
 
@@ -53,5 +53,5 @@ Exit status
   0  the command succeeded
   1  the command failed; the reason is on stderr
   2  the command or an option is wrong
-  \`exec\`, \`psql\` and \`layer exec\` end with the exit status of the command that they ran.
+  \`exec\`, \`psql\` and \`layer exec\` return the exit status of the command that they ran.
 `;

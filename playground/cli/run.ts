@@ -18,7 +18,7 @@ import { enter } from './enter.js';
 import { help } from './help.js';
 import { printStatus, usageOf } from './status.js';
 
-/** Runs a command line of the playground, and prints errors to stderr. @returns the exit status */
+/** Runs a playground command, and prints errors to stderr. @returns the exit status */
 export async function runCommand(argv: readonly string[]): Promise<number> {
   try {
     const args = parseArguments(argv);
@@ -89,7 +89,7 @@ async function up(args: Arguments): Promise<number> {
   return 0;
 }
 
-/** The first Ctrl-C aborts `action`, so that `action` can clean up. A second Ctrl-C ends the program at once. */
+/** The first Ctrl-C aborts `action`, so that `action` can clean up. A second Ctrl-C exits immediately. */
 async function withInterrupt<T>(action: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const controller = new AbortController();
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
@@ -140,8 +140,8 @@ async function purge(args: Arguments): Promise<number> {
 }
 
 /**
- * Delete the package cache. It contains the installed packages of the hosts, and the data directory that new Postgres
- * nodes copy.
+ * Deletes the package cache. It holds the packages installed for the playground's hosts, and a template data directory
+ * for new Postgres nodes.
  * @returns false if there was no cache
  * @throws PlaygroundError if a playground or another command is using the cache
  */
@@ -170,8 +170,8 @@ async function purgeCache(cache: string, paths: PlaygroundPaths): Promise<boolea
 }
 
 /**
- * The file playground/preflight.mjs, which checks this machine. It is plain JavaScript, because it also runs before the
- * project is compiled.
+ * The exports of playground/preflight.mjs, which checks that this machine can run a playground. That file is plain
+ * JavaScript, because it also runs before the project is compiled.
  */
 interface Preflight {
   readonly checks: () => string[];

@@ -19,7 +19,7 @@ export async function printStatus(playground: Playground, json: boolean): Promis
   else if (!cluster.quorum) console.log('  the cluster has no quorum');
   if (!world.fencingWorks)
     console.log(
-      '  the power switch is broken, because somebody ran `fencing fail`. `fencing ok` repairs it.',
+      '  the power switch is broken: `fencing fail` has disabled this fencing device. Run `fencing ok` to repair it.',
     );
   return 0;
 }
@@ -55,7 +55,7 @@ function stateOf(host: HostStatus): string {
 function roleOf(host: HostStatus, cluster: ClusterView | undefined): string {
   if (host.kind !== 'postgres' || cluster === undefined) return '';
   if (cluster.primary === host.name) {
-    // Patroni reports a lost primary as the primary until the lease of this primary expires.
+    // Patroni keeps reporting a dead host as the primary until its leader lease expires.
     return host.power === 'off' ? 'lost primary, not replaced yet' : 'primary';
   }
   if (cluster.standbys.includes(host.name)) return 'standby';

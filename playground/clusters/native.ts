@@ -10,7 +10,7 @@ const ranges = [
 ];
 const question = JSON.stringify({ success: ranges.map((range) => ({ request_range: range })) });
 
-/** `pgcm supervise` runs PostgreSQL on the Postgres nodes. */
+/** A native cluster: `pgcm supervise` runs PostgreSQL on the Postgres nodes. */
 export const native: ClusterKind = {
   apps: 1,
   fences: false,
@@ -48,7 +48,7 @@ interface EntitlementRecord {
   readonly entitled: Readonly<Record<string, string>>;
 }
 
-/** @param text etcd's answer to `question`. For any other text, the result has no quorum and no nodes. */
+/** @param text etcd's answer to `question`. An invalid answer is treated as a cluster with no quorum and no nodes. */
 export function readNative(text: string): ClusterView {
   const [reported = [], [entitlement] = []] = (
     (parseObject(text) as EtcdAnswer | undefined)?.responses ?? []

@@ -1,6 +1,8 @@
 import { lookTimeoutMs, offline, parseObject, type ClusterKind, type ClusterView } from './kind.js';
 
-/** Patroni and etcd on the Postgres nodes. The daemons of pgcm run only on the application hosts. */
+/**
+ * A cluster that runs Patroni and etcd on the Postgres nodes. The daemons of pgcm run only on the application hosts.
+ */
 export const patroni: ClusterKind = {
   apps: 2,
   fences: false,

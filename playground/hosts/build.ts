@@ -8,7 +8,7 @@ import type { Release } from '../release.js';
 /** Part of the cache key. Increase it to force a new build after you have changed what hosts-build.sh installs. */
 const recipe = 1;
 
-/** The hosts can install these packages and their dependencies without network access. */
+/** The playground's hosts can install these packages and their dependencies without network access. */
 const packages = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'];
 
 const deadlineMs = 30 * 60_000;
@@ -24,8 +24,8 @@ export interface BuildRequest {
 }
 
 /**
- * @returns the folder with the Debian system from which the hosts boot. If it is not in the cache, hosts-build.sh
- * builds it first, which needs the network.
+ * @returns the folder with the Debian root file system that the hosts boot from. On a cache miss, hosts-build.sh builds
+ * it first, which requires network access.
  */
 export async function ensureBuild(request: BuildRequest): Promise<string> {
   const { release, environment, paths, log, signal } = request;

@@ -11,21 +11,21 @@ function fileOf(paths: PlaygroundPaths): string {
   return join(paths.directory, 'cgroup');
 }
 
-/** Chooses the name of a control group, and notes it for removeCgroup(). */
+/** Chooses the name of a control group, and saves it for removeCgroup(). */
 export function newCgroup(paths: PlaygroundPaths): string {
   const name = `pgcm-playground-${paths.name}-${process.pid}`;
   writeFileSync(fileOf(paths), name);
   return name;
 }
 
-/** Removes the control group and everything in it, after all its processes have ended. */
+/** Waits for all processes in the control group to exit, and then removes the group and its subgroups. */
 export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
   if (!existsSync(fileOf(paths))) return;
   const commands = [
     // On some machines, cgroup v2 is mounted at another path, or not at all.
     'mount -t cgroup2 cgroup2 /sys/fs/cgroup',
     'cd "/sys/fs/cgroup/$0" || exit 0',
-    // After the last process has ended, the kernel needs a moment to mark the group as empty.
+    // After the last process has exited, the kernel needs a moment to mark the group as empty.
     'until grep -q "^populated 0" cgroup.events; do sleep 0.01; done',
     'cd ..',
     'find "$0" -depth -type d -exec rmdir {} +',

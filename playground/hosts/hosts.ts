@@ -31,13 +31,13 @@ const firstProgram = 'hosts-init.sh';
 const defaultTimeoutMs = 60_000;
 
 /**
- * Clean Debian hosts with systemd, on one network. They have no PostgreSQL, and no network to the outside. But
- * `apt install` works for the packages that build.ts lists.
+ * A set of simulated hosts on a private network, each a fresh Debian system with systemd. They have no PostgreSQL and
+ * no internet access, but `apt install` still works for the packages that build.ts lists.
  */
 export class Hosts {
   private constructor(
     readonly paths: PlaygroundPaths,
-    /** The PID of the playground's init process, as this machine sees it. */
+    /** The PID of the playground's init process, as seen from outside its PID namespace. */
     private readonly world: number,
   ) {}
 
@@ -78,7 +78,7 @@ export class Hosts {
 
   /**
    * Creates a host, and waits until it has booted. The address is in the network 10.0.0.0/24.
-   * @param original an existing host whose disk is copied. By default, the new host is a clean Debian
+   * @param original an existing host whose disk is copied. By default, the new host is a fresh Debian installation.
    */
   async up(host: string, address: string, original?: string): Promise<void> {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));
@@ -87,7 +87,7 @@ export class Hosts {
   /** Runs a command in a shell on the host, as root. */
   async run(host: string, command: string, options: CommandOptions = {}): Promise<RunResult> {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    // The timeout of run() does not kill the command on the host, so give systemd the same time limit.
+    // Killing nsenter on a timeout would leave the command running on the host, so give systemd the same time limit.
     const limit = `--property=RuntimeMaxSec=${Math.ceil(timeoutMs / 1000)}`;
     const args = this.entrance(host, 'run', '--pipe', '--wait', limit, ...shell(command));
     return run('nsenter', args, { ...options, timeoutMs });
@@ -97,7 +97,7 @@ export class Hosts {
   async check(host: string, command: string, options?: CommandOptions): Promise<string> {
     const { status, stdout, stderr } = await this.run(host, command, options);
     if (status === 0) return stdout;
-    throw new PlaygroundError(`${host}: '${command}' ended with status ${status}:\n${stdout}${stderr}`);
+    throw new PlaygroundError(`${host}: '${command}' exited with status ${status}:\n${stdout}${stderr}`);
   }
 
   /** Starts a command that uses the terminal of this process. */
@@ -107,7 +107,7 @@ export class Hosts {
     return spawn('nsenter', args, { stdio: 'inherit' });
   }
 
-  /** Copies a file of this machine to the host. */
+  /** Copies a local file to the simulated host. */
   async copy(file: string, host: string, path: string): Promise<void> {
     await this.control(host, 'copy', file, path);
   }
@@ -117,12 +117,12 @@ export class Hosts {
     await this.control(host, 'kill');
   }
 
-  /** An orderly shutdown. */
+  /** Shuts the host down cleanly. */
   async off(host: string): Promise<void> {
     await this.control(host, 'off');
   }
 
-  /** Boots a host that is off, with the data on its disk. */
+  /** Boots a powered-off host from its existing disk. */
   async start(host: string): Promise<void> {
     await this.control(host, 'start');
   }
@@ -146,7 +146,7 @@ export class Hosts {
     await runChecked('nsenter', this.entrance(host, ...command), { timeoutMs: defaultTimeoutMs });
   }
 
-  /** The arguments with which nsenter runs a command of host.sh. */
+  /** Builds the nsenter arguments that run a host.sh subcommand inside the playground's namespaces. */
   private entrance(host: string, ...command: readonly string[]): readonly string[] {
     const namespaces = ['--mount', '--pid', '--net', '--uts', '--ipc'];
     return [

@@ -21,7 +21,7 @@ const install = 'apt-get install --yes ./pgcm.deb';
 /** An installation can take minutes on a busy machine. */
 const patient = { timeoutMs: 10 * 60_000 };
 
-/** Builds the Debian package, unless the last one is still up to date. @returns its path */
+/** Builds the Debian package, unless the previous build is still up to date. @returns its path */
 export async function debianPackage(): Promise<string> {
   const command = [join(repository, 'scripts/run.mjs'), 'package'];
   const { stdout } = await promisify(execFile)(process.execPath, command, { timeout: 15 * 60_000 });
@@ -29,7 +29,7 @@ export async function debianPackage(): Promise<string> {
 }
 
 /**
- * Boots the hosts of the README. On each host, /root/pgcm.deb is the package of pgcm.
+ * Boots the four hosts from the README's installation example. Each gets the pgcm package as /root/pgcm.deb.
  * @param options.isInstalled whether to install the package, too
  */
 export async function bootReadmeHosts(options: HostsOptions & { isInstalled: boolean }): Promise<Hosts> {
@@ -40,7 +40,7 @@ export async function bootReadmeHosts(options: HostsOptions & { isInstalled: boo
   try {
     for (const name of names) {
       log(`booting ${name}`);
-      // A copy of the first host is faster than another installation.
+      // Cloning pg01 is faster than installing the package again.
       const original = isInstalled && name !== 'pg01' ? 'pg01' : undefined;
       await hosts.up(name, readmeHosts[name], original);
       if (original !== undefined) continue;

@@ -4,7 +4,7 @@ import { messageOf } from '../errors.js';
 import type { ControlReply, ControlRequest } from '../protocol.js';
 import type { World } from './world.js';
 
-/** Accept requests of `npm run playground`, for example to kill a host. */
+/** Listens on a Unix socket for commands from `npm run playground`, such as killing a host. */
 export function serveControl(world: World, path: string): Promise<void> {
   const server = createServer((socket) => serve(world, socket));
   return new Promise((resolve, reject) => {

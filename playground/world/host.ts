@@ -19,8 +19,8 @@ type State =
 
 interface Running {
   /**
-   * The first process of the host. Inside the host, this process has PID 1. `pid` is its PID in the world, which is the
-   * set of namespaces around all hosts.
+   * The PID of the host's init process, as seen from the playground's outer PID namespace. Inside the host, the same
+   * process is PID 1.
    */
   readonly pid: number;
   /** Resolves when no process of the host is left. The value says how the host's PID 1 ended. */
@@ -52,7 +52,7 @@ export class Host {
 
   /**
    * The disk is an overlay on top of the Debian packages that all hosts share. It is mounted outside of the host's own
-   * namespaces, so it stays when the host's processes end.
+   * namespaces, so it stays mounted after the host's processes exit.
    */
   async makeDisk(layerRoot: string): Promise<void> {
     const folder = join(this.config.world, 'hosts', this.plan.name);
@@ -73,8 +73,8 @@ export class Host {
   }
 
   /**
-   * Creates two disks, so that a test can fill PostgreSQL's disk while etcd still has space. The data disk has room for
-   * only two copies of the data directory. So such a test does not fill the disk of this machine.
+   * Creates two disks, so that a test can fill PostgreSQL's disk while etcd still has space. PostgreSQL's disk is kept
+   * small (about two copies of the data directory), so that filling it does not fill the real disk of this machine.
    */
   private async makeLosingDisks(folder: string): Promise<void> {
     const disk = (name: string, mebibytes: number, ...folders: string[]): LosingDisk =>
@@ -88,7 +88,7 @@ export class Host {
     for (const one of this.disks) await one.make();
   }
 
-  /** Removes the old file first, because it may be a symbolic link that leads out of the host's root folder. */
+  /** Removes the old file first, because it may be a symbolic link that points outside the host's root folder. */
   private replace(file: string, text: string): void {
     rmSync(file, { force: true });
     writeFileSync(file, text);
@@ -129,7 +129,7 @@ export class Host {
   /**
    * Cut the power: kill the host's PID 1 with SIGKILL. Resolves when no process of the host is left. The network is cut
    * first. Otherwise the kernel would close the connections of the killed processes, and other hosts would notice this.
-   * A host without power closes no connections.
+   * In a real power loss, the connections just go silent.
    */
   powerOff(reason: string): Promise<void> {
     return this.inTurn(async () => {
@@ -147,8 +147,8 @@ export class Host {
   }
 
   /**
-   * Switch the host off because the cluster manager has requested this. A host that was already off counts as fenced,
-   * too, because the request succeeds in both cases.
+   * Switch the host off because the cluster manager has requested this. Fencing also succeeds if the host is already
+   * off.
    */
   async fence(): Promise<void> {
     await this.powerOff('fenced');
@@ -244,7 +244,7 @@ export class Host {
   }
 }
 
-/** @throws if the host ends before it prints a line */
+/** @throws if the host's PID 1 exits before it prints a line */
 async function nextLine(lines: Interface, gone: Promise<string>, host: string): Promise<string> {
   const line = new Promise<string>((resolve) => lines.once('line', resolve));
   const failed = gone.then((how) => {

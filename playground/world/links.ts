@@ -1,8 +1,8 @@
 import { runChecked, run } from '../exec.js';
 
 /**
- * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. They are in the
- * network namespace that surrounds all hosts.
+ * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. The switch is in the
+ * playground's outer network namespace, not in that of a host.
  */
 
 const bridge = 'switch0';
@@ -15,7 +15,7 @@ export async function makeSwitch(): Promise<void> {
 }
 
 /**
- * Connect the switch with eth0 of a host. `pid` is the PID of the host's first process. The switch port has the name of
+ * Connect a host's eth0 to the switch. `pid` is the PID of the host's first process. The switch port has the name of
  * the host.
  */
 export async function plugIn(host: string, address: string, pid: number, connected: boolean): Promise<void> {
@@ -34,12 +34,12 @@ function macOf(address: string): string {
   return ['02', '00', ...bytes].join(':');
 }
 
-/** Remove the cable of a host. The kernel also does this when a host has ended, but not immediately. */
+/** Remove the cable of a host. The kernel also does this when a host has shut down, but not immediately. */
 export async function unplug(host: string): Promise<void> {
   await ipIfThere('remove', host, 'del', 'dev', host);
 }
 
-/** Cut the network of a host at once. This also succeeds if the host has just ended and its cable is gone. */
+/** Cut the network of a host at once. This also succeeds if the host has just shut down and its cable is gone. */
 export async function silence(host: string): Promise<void> {
   await ipIfThere('take down', host, 'set', 'dev', host, 'down');
 }

@@ -22,7 +22,7 @@ export interface LosingDiskPlan {
   readonly mebibytes: number;
   /** Where the file system is mounted. */
   readonly mountPoint: string;
-  /** Folders of the host that are moved to this disk, with their contents. */
+  /** The host's folders to move onto this disk, including their contents. */
   readonly folders: readonly string[];
 }
 
@@ -74,7 +74,10 @@ export class LosingDisk {
     for (const folder of this.plan.folders) await runTool('mount', '--bind', this.#onDisk(folder), folder);
   }
 
-  /** After the last process of a host has ended, the kernel needs a moment to remove the host's own mounts. */
+  /**
+   * Waits until the loop device is released. After a simulated host's last process exits, the kernel needs a moment to
+   * tear down its mount namespace.
+   */
   async #untilReleased(): Promise<void> {
     const deadline = performance.now() + timeoutMs;
     while ((await runTool('losetup', '-j', this.plan.image)).trim() !== '') {

@@ -13,6 +13,6 @@ try {
   await world.prepare();
   console.log('every host is on');
 } catch (error) {
-  // Keep running, so that `up` can ask for the reason.
+  // Keep running, so that `playground up` can fetch the error over the control socket.
   console.error(messageOf(error));
 }

@@ -5,11 +5,12 @@ import { messageOf } from '../errors.js';
 import type { Host } from './host.js';
 
 /**
- * The switch that can power off every host. The fencing agent on a node sends a line `off NAME` or `status NAME` and
- * gets a line `off`, `on` or `error TEXT`. The answer to `off` comes when no process of the host is left.
+ * A simulated remote power switch (PDU) that can power off any host. The fencing agent on a node sends a line `off
+ * NAME` or `status NAME` and gets a line `off`, `on` or `error TEXT`. The switch replies to `off NAME` once all
+ * processes on that host are dead.
  */
 export class PowerSwitch {
-  /** false: `off` fails, as if the switch itself had no power or no network. */
+  /** Set this to false to make `off` fail, as if the switch itself had no power or no network. */
   works = true;
   refused = 0;
 

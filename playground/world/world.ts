@@ -11,7 +11,8 @@ import { PowerSwitch } from './power.js';
 
 /**
  * All hosts of a playground, and what they share: the network, the power switch, and the "layer" (a folder with the
- * installed Debian packages). This class runs in the namespaces that surround all hosts.
+ * installed Debian packages). This class runs in the playground's outer Linux namespaces, from which the hosts are
+ * started.
  */
 export class World {
   readonly power: PowerSwitch;
@@ -24,8 +25,8 @@ export class World {
   }
 
   /**
-   * Create the disks, the network and the power switch, and switch on every host. If a step fails, status() reports the
-   * reason.
+   * Creates the disks, the network and the power switch, and powers on every host. If a step fails, status() reports
+   * the reason.
    */
   async prepare(): Promise<void> {
     try {
@@ -66,8 +67,9 @@ export class World {
     await this.mount('tmpfs', 'mode=0755', world);
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
-    // The layer is the upperdir, although nobody writes to it. It cannot be a second lowerdir, because the kernel
-    // refuses a lowerdir that lies inside another one. `index=off` lets several playgrounds mount the same upperdir.
+    // The layer is mounted as the overlayfs upperdir, although nothing writes to it. It cannot be a second lowerdir:
+    // the first one may be `/`, and the kernel refuses nested lowerdirs. `index=off` lets several playgrounds mount the
+    // same upperdir.
     const options = `lowerdir=${baseOf(layer)},upperdir=${join(layer, 'upper')},workdir=${layerWork},index=off`;
     await this.mount('overlay', options, layerRoot);
     for (const host of this.hosts.values()) await host.makeDisk(layerRoot);

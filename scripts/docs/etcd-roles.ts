@@ -18,7 +18,7 @@ export function roleCommands(): string {
     .join('\n');
 }
 
-/** The last arguments of etcdctl: a key, or `--prefix` and the beginning of several keys. */
+/** The last arguments of etcdctl: a key, or `--prefix` and a key prefix. */
 function keyOf(place: Place): string {
   const key = place === 'route' ? '$MASTER' : place === 'lock' ? lockPrefix('$MASTER') : keys[place];
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;

@@ -1,4 +1,4 @@
-/** A Markdown table. The first row has the titles. */
+/** A Markdown table. The first row is the header. */
 export function table(rows: readonly (readonly string[])[]): string {
   const [titles = [], ...others] = rows;
   return [titles, titles.map(() => '---'), ...others]

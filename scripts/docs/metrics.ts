@@ -9,7 +9,7 @@ import { code, replaceGenerated, table } from './markdown.js';
 
 /**
  * Returns all metrics, and which daemons export each metric. This function reads only the names and descriptions of the
- * metrics, and no values. So it passes empty objects instead of the parts of a daemon.
+ * metrics, and no values. So it passes empty objects instead of the daemon components that supply the values.
  */
 export function allMetrics(): readonly { readonly metric: Metric; readonly daemons: readonly string[] }[] {
   const byDaemon = {
@@ -29,7 +29,7 @@ export function allMetrics(): readonly { readonly metric: Metric; readonly daemo
   }));
 }
 
-/** Puts the current table of metrics into the text of docs/monitoring.md. */
+/** Regenerates the table of metrics in docs/monitoring.md. */
 export function withMetricsTable(document: string): string {
   const withPatroni = new Set(remoteMetricsOf({} as SuperviseMetricsParts).map(({ name }) => name));
   const daemonsWith = (name: string, daemons: readonly string[]): string =>

@@ -8,12 +8,12 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
     state === 'unreadable'
       ? 'etcd does not answer'
       : state === 'missing'
-        ? 'this member has never seen a record'
+        ? 'this member has never seen an entitlement record'
         : 'the record is lost, damaged or too old, or belongs to another cluster',
   local: (states) => states.map((state) => localTexts[state]).join(' or '),
   isConfirmed: ([yes]) => `the record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>
-    'this has lasted for isolation-timeout, and a promotable standby does not stream from this member',
+    'the etcd outage has lasted for isolation-timeout, and at least one promotable standby is not streaming from this member',
   primary: ([state]) => `the primary ${state === 'works' ? 'works' : 'is lost'}`,
   stream: ([state]) =>
     state === 'differs'
@@ -28,8 +28,8 @@ const localTexts: Readonly<Record<View['local'], string>> = {
   empty: 'this member has no data',
   vanished: 'the local data has disappeared',
   foreign: 'the local data belongs to another cluster',
-  unfinished: 'its data is incomplete',
-  remains: 'the postmaster is gone, but other processes are left',
+  unfinished: 'the local data is incomplete',
+  remains: 'the postmaster is gone, but its child processes still run',
   stopped: 'PostgreSQL is stopped',
   starting: 'PostgreSQL is starting',
   standby: 'PostgreSQL runs as a standby',

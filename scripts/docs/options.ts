@@ -11,8 +11,8 @@ import { outputFields, type Field } from '../../src/config/output-blocks.js';
 import { code, escapeBars, replaceGenerated, table } from './markdown.js';
 
 /**
- * Puts the current tables into the text of docs/options.md: one for the options that nearly all commands have, and one
- * for each command.
+ * Regenerates the tables in docs/options.md: one for the options that nearly all commands have, and one for each
+ * command.
  */
 export function withOptionTables(document: string): string {
   const isCommon = (name: OptionName): boolean => usersText(name).startsWith('all commands');
@@ -21,7 +21,7 @@ export function withOptionTables(document: string): string {
     const options = own.length === 0 ? 'This command has no options of its own.\n' : optionsTable(own);
     return `## pgcm ${command}\n\n${sentence(commandTexts[command].summary)}\n\n${options}`;
   });
-  const common = `## All commands\n\nThe command token does not have the options for etcd. The commands init and join need them only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
+  const common = `## All commands\n\n\`pgcm token\` has no etcd options. \`pgcm init\` and \`pgcm join\` need them only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
   return replaceGenerated(document, 'options', [common, ...sections].join('\n'));
 }
 
@@ -43,7 +43,7 @@ function sentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }
 
-/** Puts the current table with the keys of an `[[output]]` block into the text of docs/outputs.md. */
+/** Regenerates the table of `[[output]]` keys in docs/outputs.md. */
 export function withOutputTable(document: string): string {
   const rows = Object.entries<Field<unknown>>(outputFields).map(
     ([name, { kind, default: fallback, explain }]) => {

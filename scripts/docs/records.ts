@@ -24,8 +24,8 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/master/LEASE',
     about:
       'Each `pgcm failover` and `pgcm cleanup` that wants the lock writes such a key, under its own lease. The owner of the ' +
-      'key with the smallest create revision holds the lock. pgsql-cluster-manager uses the same keys, with an empty value. So ' +
-      'a failover of pgsql-cluster-manager and a failover of pgcm never run at the same time.',
+      'key with the smallest create revision holds the lock. The predecessor of pgcm, pgsql-cluster-manager, uses the ' +
+      'same keys with an empty value, so the two tools never run a switchover at the same time.',
     record: lockHolder,
   },
   {
@@ -33,7 +33,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/failover/request',
     about:
       'With this key, `pgcm failover` asks every proxy to pause its clients, and later to let them continue. The key has the ' +
-      'same lease as the failover lock. So the key disappears when the failover ends, even if the failover was killed.',
+      'same lease as the failover lock. So the key disappears after `pgcm failover` exits, even if it was killed.',
     record: pauseRequest,
   },
   {
@@ -47,7 +47,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A proxy that has registered at least once',
     where: '/pgcm/proxies-seen/ID',
     about:
-      'Each `pgcm proxy` also writes this key when it registers. The key stays when the proxy ends, so that pgcm can name a ' +
+      'Each `pgcm proxy` also writes this key when it registers. The key stays after the proxy exits, so that pgcm can report a ' +
       'proxy that has disappeared. `pgcm cleanup --forget-proxy ID` deletes the key.',
     record: seenProxy,
   },
@@ -55,7 +55,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A member',
     where: '/pgcm/cluster/members/NAME',
     about:
-      'Only with `cluster-manager = "native"`, like the next two keys. Each member writes its own key when it joins. The key ' +
+      'This key and the next two exist only with `cluster-manager = "native"`. Each member writes its own key when it joins. The key ' +
       'stays when the member is down. To remove a member for good, run `pgcm leave` on its host. If the host is lost, run ' +
       '`pgcm remove NODE` on another member.',
     record: listedMember,
@@ -71,7 +71,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
-      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The next primary reads it. The key disappears after a minute at the latest.',
+      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target of the switchover reads it. The key disappears after a minute at the latest.',
     record: moveRequest,
   },
   {
@@ -79,9 +79,9 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/topology',
     about:
       '`pgcm supervise` writes this key when a field changes. If the primary changes, the same transaction also writes the ' +
-      'address of the primary. `pgcm supervise` never replaces a topology by an older topology. A smaller system identifier ' +
-      'means an older topology. If the system identifiers are equal, a smaller timeline means an older topology. If the ' +
-      'timelines are equal, too, `pgcm supervise` never replaces a working primary by another working primary. To publish an ' +
+      'address of the primary. `pgcm supervise` never overwrites a topology with an older one. It compares the system ' +
+      'identifiers first and then the timelines: the lower number is the older one. If both ' +
+      'are equal and the two topologies name different working primaries, the stored topology is kept. To publish an ' +
       'older topology on purpose, for example after you have restored PostgreSQL from a backup, delete this key.',
     record: topology,
   },
@@ -98,8 +98,8 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The report of a switchover',
     where: '/pgcm/history/STARTED-ID',
     about:
-      '`pgcm failover` writes a report when it ends, even if it has failed. A run that never had the failover lock writes no ' +
-      'report. pgcm keeps the newest 100 reports in etcd. `pgcm history --json` prints all of them. `pgcm failover --json` prints the ' +
+      '`pgcm failover` writes a report when it ends, even if it has failed. The exception is a run that never acquired the ' +
+      'failover lock. pgcm keeps the newest 100 reports in etcd. `pgcm history --json` prints all of them. `pgcm failover --json` prints the ' +
       'report of its own run.',
     record: switchoverReport,
   },
@@ -107,7 +107,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The plan of a switchover',
     where: 'pgcm failover --dry-run --json',
     about:
-      'The plan shows what a failover would do now, and what would prevent it. The command changes nothing, and does not store ' +
+      'The plan shows what a switchover would do now, and what would prevent it. The command changes nothing, and does not store ' +
       'the plan.',
     record: switchoverPlan,
   },
@@ -115,14 +115,14 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The status',
     where: 'pgcm status --json',
     about:
-      'The exit status of the command is 0 if `well` is true, otherwise 1. The proxies, the lock, the request and the reports ' +
+      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The proxies, the lock, the pause request and the reports ' +
       'have the fields that are described above.',
     record: clusterStatus,
   },
   {
     title: 'The history',
     where: 'pgcm history --json',
-    about: 'The reports have the fields that are described above.',
+    about: 'Each report has the fields listed under "The report of a switchover".',
     record: history,
   },
 ];
@@ -136,13 +136,13 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
 - All keys begin with the value of the option \`etcd-namespace\`.
 - pgcm checks every record that it reads. If a record does not match this description, pgcm does not use the record, and
   reports its key.
-- pgcm ignores fields that are not described here. So later versions of pgcm can add fields.
-- Revisions of etcd are decimal text, because they may be larger than 2^53. Durations are numbers of milliseconds, and their
-  names end in \`_ms\`. Dates are in RFC 3339 and are for people only.
-- Texts and lists that are too long are cut.
+- pgcm ignores fields that are not described here, so that later versions of pgcm can add fields.
+- etcd revisions are decimal strings, because they may be larger than 2^53. Durations are numbers of milliseconds, and their
+  names end in \`_ms\`. Timestamps are in RFC 3339 format, and are informational only.
+- Strings and lists that are too long are truncated.
 
 The value of the key \`/master\` (\`etcd-postgres-master-key\`) is not JSON. It is the IP address of the primary. The keys below
-\`/master\` are the failover lock. pgsql-cluster-manager uses \`/master\` and these keys, too.
+\`/master\` implement the failover lock. pgsql-cluster-manager, the predecessor of pgcm, uses \`/master\` and these keys, too.
 `;
 
 /** The parts of JSON Schema that the records use. */
@@ -180,7 +180,7 @@ function section({ title, where, about, record }: RecordEntry): string {
   return `## ${title}\n\n${code(where)}\n\n${about}\n\n${table([['field', 'type', 'description'], ...rows])}`;
 }
 
-/** One row for each field. The rows of nested fields follow. */
+/** Returns one table row per field. Nested fields come directly after their parent. */
 function fieldsOf(schema: Schema, prefix: string): readonly Row[] {
   const required = new Set(schema.required);
   return Object.entries(schema.properties ?? {}).flatMap(([name, field]) =>

@@ -1,4 +1,4 @@
-// The files of this checkout: their paths, hashes and owner, and a lock for the checkout.
+// Helpers for this git checkout: paths, file hashes, file ownership and locking.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { closeSync, lchownSync, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
@@ -36,7 +36,7 @@ function listing(folder) {
   }
 }
 
-/** One hash of the names and contents of these files, and of `texts`. */
+/** Computes a single hash over `texts` and the names and contents of `files`. */
 export function hashOf(files, ...texts) {
   const sum = createHash('sha256');
   for (const text of texts) sum.update(`${text.length}:${text}`);
@@ -68,10 +68,10 @@ function give(path, uid, gid) {
 
 /**
  * Waits until no other process is preparing this checkout (installing packages or compiling), and then runs `action`.
- * @throws Problem if another process still prepares this checkout after 10 minutes
+ * @throws Problem if another process is still preparing this checkout after 10 minutes
  *
  * flock(1) locks a file descriptor that it inherits from this process. This process keeps the descriptor open, so the
- * lock stays when flock exits. The lock disappears when this process ends, even if this process is killed.
+ * lock outlives flock. If this process dies, the kernel releases the lock.
  */
 export function withLock(onWait, action) {
   const folder = openSync(repository, 'r');

@@ -1,5 +1,5 @@
-// Checks that this machine can run the commands of this project, and starts a command again with sudo. Installs
-// nothing.
+// Checks that this machine can run the commands of this project, and reruns a command under sudo if it needs root.
+// Installs nothing.
 import { spawnSync } from 'node:child_process';
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { constants as os } from 'node:os';
@@ -46,15 +46,15 @@ const kept =
   /^(PATH|TERM|CI|FORCE_COLOR|NO_COLOR|NODE_ENV|NODE_EXTRA_CA_CERTS|SSL_CERT_FILE|(https?|no)_proxy|(HTTPS?|NO)_PROXY|npm_execpath|npm_config_(cafile|registry|.*proxy)|PGCM_.*)$/;
 
 /**
- * If this process is not root, starts this command again with sudo.
- * @returns the exit status of that run. undefined if this process is root, or if there is no sudo.
+ * If this process is not root, reruns the current command under sudo.
+ * @returns the exit status of that run, or undefined if this process is already root or sudo is not installed
  */
 export function againAsRoot(args) {
   if (process.getuid() === 0 || !inPath('sudo')) return undefined;
   const environment = Object.entries(process.env)
     .filter(([name]) => kept.test(name))
     .map(([name, value]) => `${name}=${value}`);
-  // Use the path of this Node. In the PATH of root there may be another version, or none.
+  // Call Node by its full path: root's PATH may have a different version, or none.
   const command = [process.execPath, inRepository('scripts', 'run.mjs'), ...args];
   const result = spawnSync('sudo', ['env', ...environment, ...command], { stdio: 'inherit' });
   if (result.error !== undefined) throw new Problem(`cannot start sudo: ${result.error.message}`);

@@ -10,7 +10,7 @@ const nobody = 65534;
 /**
  * Runs a program of this project in this terminal, but not as root, because PostgreSQL refuses to run as root. If this
  * process is root, the program runs as the user who called sudo, or else as the user `nobody`.
- * @returns its exit status, as in a shell
+ * @returns the program's exit status, as a shell would report it
  */
 export async function runAsOrdinaryUser(name, args) {
   if (process.getuid() !== 0) return runProgram(compiled(name), args);
@@ -22,7 +22,8 @@ export async function runAsOrdinaryUser(name, args) {
   if (spawnSync(process.execPath, [compiled(name), '--help'], options).status === 0) {
     return runProgram(compiled(name), args, options);
   }
-  // This user cannot read the checkout, perhaps because it is in /root. So give the user a copy.
+  // The trial run failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So give the
+  // user a copy.
   const copy = mkdtempSync(join(home, 'pgcm-copy-'));
   const parts = ['dist', 'node_modules', 'proto', 'templates', 'package.json'].map((part) =>
     inRepository(part),
@@ -33,7 +34,7 @@ export async function runAsOrdinaryUser(name, args) {
     ...options,
     node: join(copy, 'node'),
   });
-  // A demo that keeps running still needs its copy. The command that ends the demo also removes the copy.
+  // With --keep, the demo keeps running from the copy. The command that stops the demo removes the copy later.
   if (!args.includes('--keep')) rmSync(copy, { recursive: true, force: true });
   return status;
 }

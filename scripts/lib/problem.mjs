@@ -1,6 +1,6 @@
 /**
- * An expected problem. The program prints `lines` on stderr, without a stack trace, and ends with the exit status
- * `status`.
+ * An expected failure, as opposed to a bug. The script prints `lines` on stderr, without a stack trace, and uses
+ * `status` as its exit code.
  */
 export class Problem extends Error {
   constructor(lines, status = 1) {

@@ -2,14 +2,14 @@ import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 
 /**
- * Runs a program of this project in this terminal.
- * @param options the options of `spawn`, plus `node`, the path of Node.js
- * @returns its exit status, as in a shell
+ * Runs a Node.js script as a child process that inherits stdin, stdout and stderr.
+ * @param options the options of `spawn`, plus `node` (the path to the Node.js binary)
+ * @returns the script's exit status, or 128 + N if signal N killed it
  */
 export function runProgram(file, args, { node = process.execPath, ...options } = {}) {
   const child = spawn(node, ['--enable-source-maps', file, ...args], { ...options, stdio: 'inherit' });
-  // In a terminal, Ctrl-C reaches the program directly. So SIGINT is not forwarded, because a second SIGINT would make
-  // the program end without cleaning up.
+  // Do not forward SIGINT in a terminal, where Ctrl-C already reaches the child. A second SIGINT would make it exit
+  // without cleaning up.
   const forward = (signal) => {
     if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
   };

@@ -30,8 +30,8 @@ export function prepare(loud) {
 
 function dependencies(loud) {
   const stamp = inRepository('node_modules', '.pgcm-installed');
-  // The stamp is a file with the hash of everything that the installed packages depend on. Packages with native code
-  // also depend on the version of Node. `npm ci` deletes the folder node_modules, and the stamp with it.
+  // The stamp file holds a hash of the inputs of the last `npm ci`. The Node version is one of them, because native
+  // modules depend on it. `npm ci` deletes the folder node_modules, and the stamp with it.
   const wanted = hashOf([inRepository('package.json'), inRepository('package-lock.json')], process.version);
   if (stampIs(stamp, wanted)) {
     if (loud) say('dependencies: unchanged');
@@ -63,14 +63,14 @@ function build(loud) {
     if (typescript.some((file) => !existsSync(outputOf(file)))) {
       rmSync(inRepository('dist', '.tsbuildinfo'), { force: true });
     }
-    // tsc writes files even if there are type errors. In that case, the stamp is not written, so the next run compiles
-    // again.
+    // tsc writes files even if there are type errors. In that case, we do not write the stamp file, so the next run
+    // compiles again.
     const status = node([inRepository('node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json']);
-    if (status !== 0) throw new Problem(`the code does not compile: tsc ended with status ${status}`);
+    if (status !== 0) throw new Problem(`the code does not compile: tsc exited with status ${status}`);
     removeStale(typescript);
     const bundled = node([inRepository('scripts', 'lib', 'bundle.mjs')]);
     if (bundled !== 0)
-      throw new Problem(`the code could not be bundled: rolldown ended with status ${bundled}`);
+      throw new Problem(`the code could not be bundled: rolldown exited with status ${bundled}`);
     writeFileSync(stamp, wanted);
     giveToOwner(inRepository('dist'));
   });
@@ -118,7 +118,7 @@ export function npm(args) {
     stdio: ['ignore', process.stderr, process.stderr],
   });
   if (result.error !== undefined) throw new Problem(`cannot start npm: ${result.error.message}`);
-  if (result.status !== 0) throw new Problem(`npm ${args[0]} ended with status ${result.status}`);
+  if (result.status !== 0) throw new Problem(`npm ${args[0]} exited with status ${result.status}`);
 }
 
 /** Runs a Node program in the checkout. Its output goes to stderr. @returns its exit status */

@@ -22,10 +22,10 @@ import { run } from './run.mjs';
 export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}]
 
 Builds dist/pgcm_VERSION_ARCH.deb, and prints the path of this file. If nothing has changed since the last run, the
-package is not built again. micromamba downloads the Node.js for the package from conda-forge.
+package is not built again. The package includes Node.js, which micromamba downloads from conda-forge.
 `;
 
-/** The folder of pgcm on a host. */
+/** Where the package installs pgcm. */
 const home = '/usr/lib/pgcm';
 
 /** Folders and files of the checkout that the package depends on. */
@@ -89,7 +89,7 @@ function buildIfChanged(deb, request) {
 }
 
 function build(deb, { architecture, cache, version, texts, nodeVersion }) {
-  // The files of the package, in the folders where they will be installed.
+  // The staging directory. It has the same layout as the installed package.
   const root = join(cache, architecture);
   rmSync(root, { recursive: true, force: true });
   const date = dateOfCheckout();

@@ -1,4 +1,4 @@
-// The file /usr/share/doc/pgcm/copyright. It contains the licences of everything in the package.
+// Generates /usr/share/doc/pgcm/copyright, which contains the licences of everything in the package.
 import { readFileSync } from 'node:fs';
 import { inRepository } from '../lib/checkout.mjs';
 
@@ -18,7 +18,7 @@ const common = [
 /** @param {Part[]} parts */
 export function copyright(parts) {
   const own = readFileSync(inRepository('LICENSE'), 'utf8');
-  // Many packages have exactly the same text.
+  // Many libraries have identical licence texts, so print each text only once.
   const byText = new Map();
   for (const part of parts) {
     const text = textOf(part);

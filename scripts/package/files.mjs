@@ -1,4 +1,4 @@
-// The files of the Debian package. Each function puts some of them into the folders where they will be installed.
+// Builds the directory tree of the Debian package.
 import { createHash } from 'node:crypto';
 import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -10,7 +10,7 @@ import { librariesInProgram } from './modules.mjs';
 
 /** @returns {import('./copyright.mjs').Part[]} the bundled npm packages, for the copyright file */
 export function addProgram(target) {
-  // pgcm reads the definition of etcd's API from the package etcd3.
+  // pgcm reads the definition of etcd's API from the npm package `etcd3`.
   const etcd = ['package.json', 'proto'].map((name) => `node_modules/etcd3/${name}`);
   for (const name of ['dist/pgcm', 'proto', 'templates', 'package.json', ...etcd]) {
     cpSync(inRepository(name), join(target, name), { recursive: true });
@@ -18,7 +18,7 @@ export function addProgram(target) {
   return librariesInProgram();
 }
 
-/** Adds the command, the systemd units, the system users and the resource agent. */
+/** Adds /usr/bin/pgcm, the systemd units, the system users and the resource agent. */
 export function addSystemFiles(root) {
   const units = readdirSync(inRepository('systemd'));
   const copies = {
@@ -69,8 +69,9 @@ export function addControl(root, { version, architecture }) {
 }
 
 /**
- * `services`: the services that run pgcm. An upgrade restarts them, and a removal stops them. `triggers`: the sockets
- * and timers that start these services. Services that run other programs, such as etcd, are in neither list.
+ * Lists systemd units for the maintainer scripts. `services` are the units that run pgcm: upgrading the package
+ * restarts them, and removing it stops them. `triggers` are the sockets and timers that start these services. Services
+ * that run other programs, such as etcd, are in neither list.
  */
 function ownUnits() {
   const names = readdirSync(inRepository('systemd'));

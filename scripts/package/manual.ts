@@ -2,7 +2,7 @@ import { argumentOptions, commandTexts, topics, type Topic } from '../../src/cli
 import { defaultText, usersText } from '../../src/config/describe.js';
 import { declaration, optionNames, type OptionName } from '../../src/config/options.js';
 
-/** The manual page pgcm(8), in the language of man(7). */
+/** Generates the roff source of the man page pgcm(8). */
 export function manual(version: string): string {
   return [
     `.TH PGCM 8 "" "pgcm ${version}"`,
@@ -20,7 +20,7 @@ export function manual(version: string): string {
     ...topics.flatMap(commandSection),
     '.SH OPTIONS',
     roff(
-      'You can set an option as a flag, as an environment variable, or in the TOML file that --config-file names. For ' +
+      'You can set an option as a flag, as an environment variable, or in the TOML file given by --config-file. For ' +
         'example, --etcd-timeout, PGCM_ETCD_TIMEOUT and the TOML key etcd-timeout mean the same. Flags override ' +
         'variables, and variables override the file.',
     ),

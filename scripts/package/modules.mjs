@@ -1,4 +1,4 @@
-// The npm packages that pgcm needs when it runs.
+// Lists pgcm's runtime dependencies from npm.
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { filesBelow, inRepository } from '../lib/checkout.mjs';

@@ -7,8 +7,8 @@ import { timed } from '../lib/say.mjs';
 import { run } from './run.mjs';
 
 /**
- * The architectures of the package. `platform`: the name at conda-forge. `strip`: the program that removes debugging
- * symbols.
+ * The architectures that the package can be built for. `platform` is conda-forge's name for the architecture. `strip`
+ * is the program that removes debugging symbols.
  */
 export const architectures = {
   amd64: { platform: 'linux-64', strip: 'x86_64-linux-gnu-strip' },
@@ -23,14 +23,14 @@ const ofDebian = /^(lib(c|m|dl|rt|pthread|resolv)\.so\.\d|ld-linux)/;
  * @param {object} options
  * @param {string} options.version the major version of Node.js
  * @param {string} options.cache the folder for downloads
- * @param {string} options.home the path that `target` will have on a host
- * @returns {import('./copyright.mjs').Part[]} everything that was copied
+ * @param {string} options.home where the package will install the contents of `target`
+ * @returns {import('./copyright.mjs').Part[]} the bundled conda packages, for the copyright file
  */
 export function addNode({ architecture, version, cache, target, home }) {
   const prefix = download({ architecture, version, cache, home });
   for (const folder of ['bin', 'lib']) mkdirSync(join(target, folder), { recursive: true });
   const copied = ['bin/node'];
-  // The loop also visits the libraries that it adds.
+  // `copied` grows during the loop, so indirect dependencies are copied too.
   for (const file of copied) {
     copyFileSync(join(prefix, file), join(target, file));
     const libraries = librariesOf(join(target, file)).filter((name) => !ofDebian.test(name));
@@ -61,7 +61,7 @@ function librariesOf(file) {
   return [...dynamic.matchAll(/\(NEEDED\).*\[(.*)\]/g)].map(([, name]) => name);
 }
 
-/** The packages of conda-forge that contain these files. */
+/** The conda-forge packages that contain these files. */
 function partsOf(prefix, files) {
   const folder = join(prefix, 'conda-meta');
   return readdirSync(folder)

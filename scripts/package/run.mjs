@@ -28,7 +28,7 @@ export function run(program, args, environment = {}) {
   if (result.error !== undefined) throw new Problem(`cannot start ${program}: ${result.error.message}`);
   if (result.status !== 0) {
     const output = `${result.stdout}${result.stderr}`.trim();
-    throw new Problem([`${program} ended with status ${result.status}:`, ...output.split('\n').slice(-5)]);
+    throw new Problem([`${program} exited with status ${result.status}:`, ...output.split('\n').slice(-5)]);
   }
   return result.stdout;
 }

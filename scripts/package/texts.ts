@@ -1,4 +1,4 @@
-/** The files of the Debian package that are generated from the commands and options of pgcm. */
+/** Generators for the help text, man page and shell completions in the Debian package. */
 export { help } from '../../src/cli/help.js';
 export { wrap } from '../../src/config/describe.js';
 export { bashCompletion, fishCompletion, zshCompletion } from './completions.js';

@@ -1,12 +1,12 @@
-// Checks which folder of src/ imports which others. Imports of types count, too.
+// Enforces the import rules between the folders of src/. Type-only imports count, too.
 import { readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 /**
  * What each folder of src/ may import, besides itself. domain/ imports nothing. Adapters (cluster, etcd, postgres,
- * pgbouncer, grpc) implement its interfaces. The programs (node, proxy, switchover) use these interfaces, and cli/
- * connects the parts, so cli/ may import everything.
+ * pgbouncer, grpc) implement its interfaces. The programs (node, proxy, switchover) use these interfaces. cli/ wires
+ * everything together, so it may import any folder.
  */
 const layers = {
   domain: [],

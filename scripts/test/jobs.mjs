@@ -13,7 +13,8 @@ export const WHOLE_MACHINE = 12;
 
 /**
  * Starts the jobs in their order.
- * @returns the results in the order of the jobs. After an abort, no further job is started, and its result is undefined
+ * @returns the results in the order of the jobs. After an abort, the remaining jobs are skipped, and their results are
+ * undefined
  */
 export async function runJobs(jobs, signal) {
   const results = new Array(jobs.length).fill(undefined);

@@ -7,11 +7,11 @@ import { compiled } from '../lib/checkout.mjs';
 export const sharedPlayground = 't-shared';
 
 /**
- * Removes every playground whose state is in this folder, except the shared one.
- * @returns an error message for each of them, because a test should remove its playground itself
+ * Removes every playground whose state is in `folder`, except the shared one.
+ * @returns an error message for each leftover playground, because tests must clean up after themselves
  */
 export function endLeftPlaygrounds(folder, print) {
-  // If a test removed its last playground itself, the folder is gone, too.
+  // Removing the last playground also deletes the folder.
   if (!existsSync(folder)) return [];
   const left = readdirSync(folder).filter((name) => name !== sharedPlayground);
   return left.flatMap((name) => {

@@ -13,12 +13,12 @@ const managers = [
   {
     folder: 'src/cluster/patroni/',
     terms: /patroni/i,
-    // These files check the relations between Patroni's options, and the format of Patroni's URLs.
+    // These files may mention Patroni, too, because they validate pgcm's Patroni options and URLs.
     alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts'],
   },
 ];
 
-/** Names of options and events. Users know them, so they may be used everywhere. */
+/** Option and event names are part of pgcm's public interface, so they are allowed in any file. */
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
 /** These files may name any cluster manager, because they list the managers or contain help texts. */

@@ -1,7 +1,7 @@
-// Prints the results of a test file for people, like the reporter `spec` of node:test. After each test it also prints
-// the counts so far as one line of JSON, which the test runner (test-file.mjs) reads. This line begins with the byte
-// 0x1e, which no test prints. The results and the counts both go to standard output, because standard output also
-// reaches the test runner from inside a namespace or a chroot.
+// Prints human-readable results for one test file, like node:test's `spec` reporter. After each test it also prints the
+// running counts of passed, failed and skipped tests as one line of JSON, which the test runner (test-file.mjs) reads.
+// This line begins with the byte 0x1e, which no test prints. The results and the counts both go to standard output,
+// because the test runner can read it even if the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
 /** Node reports a test as skipped if its name does not match --test-name-pattern. Such tests are not counted. */
@@ -39,8 +39,8 @@ function reasonOf({ cause = '', message }) {
 }
 
 /**
- * A suite is not counted, because its tests are counted. There are two exceptions: a suite that was skipped, and a
- * suite that failed although none of its tests failed, for example in a hook.
+ * Normally only the tests in a suite are counted, not the suite itself. There are two exceptions: a suite that was
+ * skipped, and a suite that failed although none of its tests failed, for example in a hook.
  */
 function isOwnResult(type, { skip, details }) {
   if (type === 'test:pass') return skip !== undefined;

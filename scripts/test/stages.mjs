@@ -31,7 +31,7 @@ const parts = {
     },
   ],
   contract: () => [{ name: 'contract', plan: contractTests }],
-  // Without a pattern, the test file `release` is left out here, because it belongs to the part `releases`.
+  // release.test.ts belongs to the part `releases`. It runs here only if a pattern on the command line selects it.
   acceptance: () => [
     {
       name: 'acceptance',
@@ -77,8 +77,8 @@ const oldestNode = '20';
 const newestPostgresql = '18';
 
 /**
- * These contract tests run on one Debian release only. They are about the code of pgcm, the benchmarks and the playground.
- * Other contract tests check on every release what pgcm expects from etcd, PostgreSQL, PgBouncer and Pacemaker.
+ * These contract tests run on one Debian release only, because they test our own code: pgcm, the benchmarks and the
+ * playground. The others run on every release, because they check how etcd, PostgreSQL, PgBouncer and Pacemaker behave.
  */
 const sameOnEveryRelease = new RegExp(
   `^(${[
@@ -101,8 +101,8 @@ function testStage(kind) {
 }
 
 /**
- * Returns the path of the Node.js version that pgcm's Debian package includes. It runs the model tests twice as fast as
- * Node.js 20. Without micromamba or root, returns the Node.js that runs this program.
+ * Returns the path of the Node.js version that pgcm's Debian package includes. That version runs the model tests twice
+ * as fast as Node.js 20. Falls back to the current Node.js if micromamba is missing or the user is not root.
  */
 async function nodeOfPackage() {
   if (process.getuid() !== 0) return process.execPath;
@@ -118,7 +118,7 @@ async function contractTests(options) {
   return withProgram('postgresql', version, () => planTestFiles('contract', options));
 }
 
-/** Tests what depends on the version most: how pgcm creates, starts, repairs and promotes PostgreSQL. */
+/** Runs the most version-sensitive tests: how pgcm creates, starts, repairs and promotes PostgreSQL. */
 async function testsOnNewestPostgresql({ pattern, ...options }) {
   if (pattern !== undefined) return [];
   return withProgram('postgresql', newestPostgresql, () =>
@@ -195,9 +195,10 @@ export function parseTestArguments(args) {
     pattern: pattern === undefined ? undefined : regularExpression(pattern),
     isQuick: args.length === 0,
     needsMachine,
-    // Unit tests need no Debian packages. So if all unit tests run, the packages are installed at the same time.
+    // Unit tests need no Debian packages. So if the whole unit suite is selected, it runs while the packages for the
+    // other parts are being installed.
     installsFirst: needsMachine && (pattern !== undefined || !wanted.includes('unit')),
-    // The other versions of Node.js are stored in the cache of the playground, which belongs to root.
+    // The part `node` installs an older Node.js into the playground's cache, and root owns that cache.
     needsRoot: needsMachine || wanted.includes('node'),
   };
 }
@@ -298,7 +299,7 @@ function lint({ signal }) {
 }
 
 /**
- * Runs a program. Prints its output when the program has ended, so that the lines of two programs do not mix.
+ * Runs a program. Buffers its output until it exits, so that the output of parallel programs is not interleaved.
  * @returns whether the program succeeded
  */
 async function check(name, command, signal) {

@@ -1,5 +1,5 @@
-// Runs one test file in a process group of its own. So the test runner can end all processes of the file, even if the
-// file hangs or leaves processes behind.
+// Runs one test file in its own process group. This lets the test runner kill everything that the file started if it
+// hangs or leaves processes behind.
 import { spawn } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { performance } from 'node:perf_hooks';
@@ -19,14 +19,14 @@ const lingerMs = 2_000;
  */
 
 /**
- * Runs a compiled test file. The file also fails if it crashes, contains no test, or takes too long.
+ * Runs a compiled test file. A file that crashes, contains no test, or takes too long counts as failed.
  *
  * @param {object} options
  * @param {string[]} options.command the program and its arguments, including the file
  * @param {string} options.file the name to show
  * @param {number} options.timeoutMs after this time, the process group is killed
- * @param {boolean} options.mayBeEmpty true: a file that runs no test does not fail. This is necessary if a pattern
- * chooses the tests by name
+ * @param {boolean} options.mayBeEmpty if true, the file passes even if it runs no test. This is needed when tests are
+ * filtered by name
  * @param {AbortSignal} options.signal
  * @param {(text: string) => void} options.print gets the output of the tests while they run
  * @returns {Promise<FileResult>}
@@ -73,7 +73,7 @@ export async function runTestFile({ command, file, timeoutMs, mayBeEmpty, signal
   return { file, ...counts, complaints, ms: performance.now() - start };
 }
 
-/** Reads the counts that the reporter writes into the output, and prints everything else. */
+/** Extracts the result counts that the test reporter embeds in the output, and prints everything else. */
 function countReader(counts, print) {
   let rest = '';
   return (chunk) => {

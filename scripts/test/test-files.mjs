@@ -1,4 +1,4 @@
-// Plans and runs the test files of one kind, and removes what they leave behind.
+// Plans and runs the test files of one kind (such as unit or contract), and removes what they leave behind.
 import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { compiled, filesBelow, inRepository, repository } from '../lib/checkout.mjs';
@@ -12,8 +12,8 @@ const minute = 60_000;
 
 /**
  * The kinds of tests. `share`: how much of the machine a file needs. `inLayer`: the tests need servers such as PostgreSQL,
- * so they run where the packages of the playground are installed. The timeouts are long, because they are meant for a file
- * that hangs, not for a slow machine.
+ * so they run in the file system layer that has the playground's packages. The timeouts are generous, so that they
+ * catch a hung file without firing on a slow machine.
  */
 const kinds = {
   unit: { share: WHOLE_MACHINE / 12, timeoutMs: 5 * minute, inLayer: false },
@@ -34,16 +34,15 @@ const playgrounds = `/run/pgcm-test-${process.pid}`;
 /**
  * @param {keyof kinds} kind
  * @param {object} options
- * @param {RegExp} [options.pattern] runs only files whose name matches. If no file name matches, only tests whose name
- * matches
+ * @param {RegExp} [options.pattern] selects files by name. If it matches no file name, it selects tests by name instead
  * @param {boolean} [options.isQuick] leaves out files that export `onlyInFullRun`
  * @param {RegExp} [options.except] leaves out files whose name matches
  * @param {AbortSignal} options.signal
  * @param {string} [options.node] the path of the Node.js that runs the tests. The default is the Node.js that runs this
  * program
  * @param {object} [options.environment] additional environment variables for the tests
- * @param {string} options.stage the name of the stage, for the output
- * @returns jobs. Each job returns one result for each file, and one for errors in removing the shared playground
+ * @param {string} options.stage the label for this stage of the test run in the output
+ * @returns a list of jobs. Each job returns one result per file, plus one for the removal of the shared playground
  */
 export function planTestFiles(kind, options) {
   const { pattern, isQuick, except } = options;
@@ -52,7 +51,7 @@ export function planTestFiles(kind, options) {
     .filter((file) => !isQuick || !textOf(file).includes('export const onlyInFullRun ='))
     .filter((file) => except === undefined || !except.test(nameOf(file)));
   const byName = all.filter((file) => pattern?.test(basename(file)));
-  // Run only files that contain the pattern. Any other file would start its servers and then leave out all its tests.
+  // Run only files that contain the pattern. Any other file would start its servers and then skip all its tests.
   const files = byName.length > 0 ? byName : all.filter((file) => pattern?.test(textOf(file)) ?? true);
   const namePattern = byName.length > 0 ? undefined : pattern;
 
@@ -90,7 +89,7 @@ export function plan(files) {
   };
 }
 
-/** Each of these calls stands for one playground, which all test files that contain the call share. */
+/** Test files share a playground if their source contains the same call from this list. */
 const sharedPlaygrounds = ['Cluster.shared(', 'Cluster.sharedWithPacemaker('];
 
 function sharedBy(file) {
@@ -121,7 +120,8 @@ async function runChain(kind, files, options) {
 async function runOne(kind, file, folder, { stage, namePattern, isAlone, signal, node, environment }) {
   const { timeoutMs, inLayer } = kinds[kind];
   const name = nameOf(file);
-  // If several files run at the same time, print the output of a file when the file has ended. So lines do not mix.
+  // If several files run at the same time, buffer each file's output until it finishes, so that lines do not
+  // interleave.
   const held = [];
   const write = isAlone ? print : (text) => held.push(text);
   write(`-- ${stage}: ${name}\n`);

@@ -3,8 +3,8 @@ import type { NodeApi } from '../domain/node-api.js';
 
 /**
  * Returns the API of a member that has no `pgcm supervise` of its own. Several supervise processes on
- * other hosts (`speakers`) can answer for this member. Each call goes to the first supervise in a list. If this
- * supervise does not answer, pgcm moves it to the end of the list, and calls the next supervise.
+ * other hosts (`speakers`) can answer for this member. They are tried in order. One that does not answer moves to the
+ * end of the list.
  */
 export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi {
   let apis = speakers.flatMap((api) => api.on?.(member) ?? []);
@@ -18,8 +18,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
       try {
         return await call(api);
       } catch (error) {
-        // After a timeout, the caller has no time left. So this call is not repeated, and the next call goes to another
-        // supervise.
+        // After a timeout, the caller has no time left. So this call is not retried, but the next call goes to another
+        // supervise process.
         if (hasCode(error, 'unavailable', 'timed-out')) apis = [...apis.filter((one) => one !== api), api];
         if (signal.aborted || !hasCode(error, 'unavailable')) throw error;
         first ??= error;
@@ -39,7 +39,7 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     resume: (target, timeout, mandate, signal) =>
       ask(signal, (api) => api.resume(target, timeout, mandate, signal)),
     // migrate() moves the primary. A supervise that did not answer may still have started the move, and the caller has
-    // to know that. So this call is not repeated. The next call goes to another supervise.
+    // to know that. So this call is never retried on another supervise process.
     migrate: (target, mandate, timeout, signal) =>
       ask(signal, (api) => api.migrate(target, mandate, timeout, signal), 1),
     unmigrate: (mandate, timeout, signal) => ask(signal, (api) => api.unmigrate(mandate, timeout, signal)),
@@ -48,7 +48,7 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     terminate: (order, mandate, timeout, signal) =>
       ask(signal, (api) => api.terminate(order, mandate, timeout, signal)),
     rejoin: (order, mandate, signal) => ask(signal, (api) => api.rejoin(order, mandate, signal)),
-    // The code that opened the connections to the supervises also closes them.
+    // The caller owns the connections in `speakers`, and closes them.
     close: () => undefined,
   };
 }

@@ -8,7 +8,9 @@ export interface MemberStatus {
   readonly name: string;
   /** Empty if the address is not known. */
   readonly address: string;
-  /** The endpoint of the member's failover API. Empty if the endpoint is not known. */
+  /**
+   * The endpoint of the failover API, which `pgcm supervise` serves on this member. Empty if the endpoint is not known.
+   */
   readonly api: string;
   /**
    * The role that the cluster manager reports. If the cluster manager does not list the member, this is the role in the
@@ -16,7 +18,7 @@ export interface MemberStatus {
    */
   readonly role: Member['role'];
   readonly syncState: WalSender['syncState'] | 'unknown';
-  /** Undefined if no node could ask the cluster manager. */
+  /** Whether the cluster manager reports the member as online. Undefined if no node could query the cluster manager. */
   readonly online: boolean | undefined;
   /** Whether a standby receives WAL. Undefined for a primary, or if the node does not report this. */
   readonly streaming: boolean | undefined;
@@ -56,9 +58,9 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 }
 
 /**
- * supervise publishes the topology together with the route, which is the address of the primary. If the route and the
- * topology name different primaries, another program, such as pgsql-cluster-manager, has moved the primary. In that
- * case, the published addresses are still right, but the roles are not.
+ * `pgcm supervise` always publishes the topology and the route together. So if they disagree about the primary, some
+ * other program (such as pgsql-cluster-manager) must have moved it. In that case, the published addresses are still
+ * right, but the roles are not.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);

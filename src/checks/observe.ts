@@ -27,8 +27,8 @@ export type Answer<T> =
       readonly kind: 'failure';
       readonly error: string;
       /**
-       * `restarting`: no connection was possible, perhaps because the program restarts. `unsupported`: the program that
-       * answers is too old for this request.
+       * `restarting` means that pgcm could not connect, perhaps because the server is restarting. `unsupported` means
+       * that the server's version is too old for this request.
        */
       readonly why: 'unsupported' | 'restarting' | 'other';
     }
@@ -42,8 +42,9 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * In some clusters, `pgcm supervise` runs outside the database hosts, and each supervise serves all members. True
-   * means that this supervise does not work now, but another one does. So a switchover does not need this one.
+   * In some clusters, `pgcm supervise` runs outside the database hosts, and every instance can act for all members.
+   * This flag marks an instance that is not working while another one is. A switchover can go ahead without the marked
+   * instance.
    */
   readonly isSpare?: true;
 }
@@ -75,7 +76,7 @@ export interface Facts {
   readonly entitlement: Answer<EntitlementReading>;
   /** Empty unless pgcm runs PostgreSQL. */
   readonly coordination: Answer<Pick<Coordination, 'reports'>>;
-  /** How many members of etcd vote. */
+  /** The number of voting etcd members. */
   readonly voters: Answer<number>;
 }
 
@@ -96,11 +97,14 @@ export interface Sources {
 export interface Timeouts {
   readonly etcd: Milliseconds;
   readonly inspection: Milliseconds;
-  /** Undefined: the health checks are not run. */
+  /** If undefined, the health checks are skipped. */
   readonly health?: Milliseconds;
 }
 
-/** Asks etcd and all nodes at the same time. Changes nothing. @throws PgcmError `aborted` only */
+/**
+ * Queries etcd and all nodes in parallel, and changes nothing. Failed queries are recorded in the result. Throws only
+ * if the caller aborts (PgcmError `aborted`).
+ */
 export async function observe(sources: Sources, timeouts: Timeouts, outer: AbortSignal): Promise<Facts> {
   const signal = manyListeners(outer);
   const read = <S, T>(
@@ -126,8 +130,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 }
 
 /**
- * Asks each `pgcm supervise` for the state of its node. A supervise outside the database hosts serves several members.
- * If it reaches the cluster manager, the result has one entry for each of these members instead.
+ * Asks each `pgcm supervise` for the state of its node. An instance that runs outside the database hosts acts for
+ * several members. If it can reach the cluster manager, its entry in the result is replaced by one entry per member.
  */
 async function askNodes(
   apis: readonly NodeApi[],
@@ -181,7 +185,10 @@ export function valueOf<T>(answer: Answer<T>): T | undefined {
   return answer.kind === 'answer' ? answer.value : undefined;
 }
 
-/** The values that etcd did not return, one text for each reason. If etcd is down, all values have the same reason. */
+/**
+ * Describes the failed etcd reads, with one message per distinct error. If etcd is down, all reads fail with the same
+ * error.
+ */
 export function silentInEtcd(
   facts: Facts,
   keys: readonly (keyof typeof inEtcd)[] = Object.keys(inEtcd) as (keyof typeof inEtcd)[],
@@ -195,7 +202,7 @@ export function silentInEtcd(
   ).map((text) => `etcd did not return ${text}`);
 }
 
-/** The nodes that did not answer, one text for each reason. */
+/** Describes the nodes that did not answer, with one message per distinct error. */
 export function silentNodes({ nodes }: Facts): readonly string[] {
   return byReason(
     nodes.flatMap(({ api: { endpoint }, inspection }) => {
@@ -208,7 +215,10 @@ export function silentNodes({ nodes }: Facts): readonly string[] {
   );
 }
 
-/** The message names the endpoint already. So `inspect on pg01:8080: no connection` becomes `no connection`. */
+/**
+ * Strips the endpoint from an error, because the caller already prints it. For example, `inspect on pg01:8080: no
+ * connection` becomes `no connection`.
+ */
 function withoutEndpoint(error: string, endpoint: string): string {
   return error.replace(`inspect on ${endpoint}: `, '').replace(`${endpoint}: `, '');
 }
@@ -226,11 +236,11 @@ export function labelOf({ name, api }: NodeFacts): string {
   return name || api.endpoint;
 }
 
-/** Why pgcm has found no failover API for a member. */
+/** Explains why none of the `pgcm supervise` endpoints could be matched to a member. */
 export function whyNoApi({ nodes }: Facts): string {
   const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
   return silent.length === 0
-    ? 'failover-api-endpoints has no endpoint of this member'
+    ? 'failover-api-endpoints has no endpoint for this member'
     : `none of the endpoints that answer belongs to this member; these endpoints do not answer: ${silent.join(', ')}`;
 }
 
@@ -273,8 +283,8 @@ export function addressOf(facts: Facts, member: string): string | undefined {
 }
 
 /**
- * The ids of the switchovers whose request to move the primary is still in the cluster manager. Undefined if no node
- * could ask the cluster manager.
+ * Each switchover asks the cluster manager to move the primary. Returns the ids of the switchovers whose requests are
+ * still stored there. Undefined if no node could ask the cluster manager.
  */
 export function movesOf({ nodes }: Facts): readonly string[] | undefined {
   const managers = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager ?? []);

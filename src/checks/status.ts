@@ -20,30 +20,30 @@ import {
   type Timeouts,
 } from './observe.js';
 
-/** The answer of `pgcm status`. If a field is undefined, its value is not known. */
+/** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus {
-  /** RFC 3339. */
+  /** An RFC 3339 timestamp. */
   readonly takenAt: string;
   readonly wrong: readonly string[];
   /** What could not be found out, and why. */
   readonly unknown: readonly string[];
   /** What an administrator should know, although nothing is wrong. */
   readonly notes: readonly string[];
-  /** The published address of the primary. Also undefined if etcd has no valid address. */
+  /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
   readonly route: (Route & { readonly since: string | undefined }) | undefined;
   readonly members: readonly MemberStatus[];
   readonly proxies: readonly ProxyState[] | undefined;
   readonly vanished: readonly SeenProxy[];
   readonly lock: FoundLock | 'free' | undefined;
   readonly request: PauseRequest | 'none' | undefined;
-  /** The ids of the switchovers whose request to move the primary is still in the cluster manager. */
+  /** The ids of the switchovers that still have a move request in the cluster manager. */
   readonly moves: readonly string[] | undefined;
-  /** The members that may be promoted. Also undefined if pgcm does not run PostgreSQL. */
+  /** The members that may be promoted. Undefined if the entitlement record is missing or unreadable. */
   readonly entitled: readonly string[] | undefined;
-  /** What pgcm does with the PostgreSQL of each member, or what it waits for. Empty unless pgcm runs PostgreSQL. */
+  /** What pgcm is currently doing or waiting for on each member. Only native clusters report this. */
   readonly doing: readonly { readonly member: string; readonly text: string }[];
   readonly obstacles: readonly Obstacle[];
-  /** The hosts whose failover API has a certificate, and when it expires. */
+  /** When the TLS certificate of each `pgcm supervise` expires. Hosts without a certificate are left out. */
   readonly certificates: readonly { readonly host: string; readonly expires: string }[];
   /** The last switchovers, newest first. */
   readonly history: readonly SwitchoverReport[] | undefined;
@@ -138,8 +138,8 @@ function hasEnded(run: string, { lock }: Facts): boolean {
 function unknownIn(facts: Facts): readonly string[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
-  // The endpoint of a member may be unknown only because its node does not answer. So pgcm reports a missing endpoint
-  // only if all nodes answer.
+  // An endpoint that does not answer could belong to any member. So pgcm reports members without an endpoint only if
+  // all endpoints answer.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
   return [
     ...silentInEtcd(facts),
@@ -150,7 +150,7 @@ function unknownIn(facts: Facts): readonly string[] {
     ...(valueOf(facts.proxies)?.problems ?? []),
     ...(valueOf(facts.history)?.problems ?? []),
     ...(entitlement?.kind === 'bad' ? [entitlement.why] : []),
-    ...missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint of this member`),
+    ...missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),
   ];
 }
 

@@ -71,8 +71,9 @@ function nativeMembers(
 }
 
 /**
- * Reads the system identifier, timeline and WAL position from the local pg_control. After a promotion, PostgreSQL
- * writes the new timeline into this file only at the next checkpoint. So pgcm asks a running primary for its timeline.
+ * Reads the system identifier, timeline and WAL position from the local pg_control. After a promotion, pg_control still
+ * shows the old timeline until the next checkpoint. So if the local server is running as a primary, this function also
+ * queries it for the current timeline.
  */
 async function ownData(
   config: ConfigOf<'adopt'>,

@@ -5,7 +5,7 @@ export type Topic = CommandName | 'show-config' | 'version';
 export interface CommandText {
   /** One line, for the list of commands. */
   readonly summary: string;
-  /** Paragraphs. */
+  /** The description of the command, one string per paragraph. */
   readonly about: readonly string[];
   readonly statuses: readonly (readonly [status: string, meaning: string])[];
 }
@@ -19,8 +19,8 @@ const usual = [
 ] as const;
 
 const daemon = [
-  ['0', 'ended by SIGINT, SIGTERM or SIGHUP'],
-  ['1', 'a part failed, for instance because its port is in use'],
+  ['0', 'stopped by SIGINT, SIGTERM or SIGHUP'],
+  ['1', 'a component failed, for example because its port is in use'],
   usual[2],
 ] as const;
 
@@ -30,15 +30,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'create a high-availability cluster, with this host as its first member',
     about: [
       'Installs PostgreSQL with everything around it: etcd, PgBouncer, certificates, passwords, and services that start at ' +
-        'boot. The command finds out all settings by itself. At the end, it prints the command for the next host. Needs root.',
-      'If the command is interrupted, run it again: it continues. If the cluster is complete, it changes nothing.',
+        'boot. The command chooses all settings itself. At the end, it prints the `pgcm join` command for the next host. Needs root.',
+      'If the command is interrupted, run it again: it resumes where it stopped. On a host that is fully set up, it changes nothing.',
     ],
     statuses: usual,
   },
   join: {
     summary: 'add this host to a cluster',
     about: [
-      'HOST is a database host of the cluster. Run `pgcm token` there: it prints this command with a token. This host then ' +
+      'HOST is a database host of the cluster. Run `pgcm token` there to get the full command line. The new host ' +
         'copies the data of the primary and becomes a standby. Clients do not notice this. Needs root.',
       'With --app, this host gets only PgBouncer, which always connects to the primary.',
     ],
@@ -47,7 +47,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   token: {
     summary: 'allow more hosts to join the cluster',
     about: [
-      'Prints the command for the new host. It contains a token, which is valid for an hour. Whoever has the token can join ' +
+      'Prints the `pgcm join` command for a new host, with a token that is valid for an hour. Whoever has the token can join ' +
         'the cluster, and read and change all its data. So do not publish it. Run this command on a database host, as root.',
     ],
     statuses: usual,
@@ -63,8 +63,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   remove: {
     summary: 'remove a lost host from the cluster',
     about: [
-      'For a host that will not come back. Run this command on another database host, as root. If the host still works, run ' +
-        '`pgcm leave` there instead. If pgcm has set up etcd, a removed application host loses its rights ' +
+      'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
+        '`pgcm leave` on it instead. If pgcm has set up etcd, a removed application host loses its permissions ' +
         'in etcd. But its certificate stays valid, so the host can still read the state of the cluster.',
     ],
     statuses: usual,
@@ -84,12 +84,12 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   supervise: {
     summary: 'publish the address of the primary, and serve the failover API',
     about: [
-      'Runs on each Postgres node, or with Patroni on any host. Publishes the address of the primary in etcd, as the ' +
-        'cluster manager reports it. If the node has no quorum, the published address stays as it is.',
+      'Runs on each Postgres node. With Patroni, it can run on any host. Gets the address of the primary from the ' +
+        'cluster manager and publishes it in etcd. If the node has no quorum, the published address stays as it is.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
         'With pacemaker-agent = "pgcm", it does this when Pacemaker asks for it. In both cases, supervise ' +
         'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
-      'supervise also serves the API with which `pgcm failover` pauses clients and moves the primary.',
+      'supervise also serves the API that `pgcm failover` calls to pause clients and move the primary.',
       'If the cluster manager, etcd, PgBouncer or PostgreSQL fails, supervise keeps running, logs the problem and tries again.',
     ],
     statuses: daemon,
@@ -98,7 +98,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'send the clients of a PgBouncer to the current primary',
     about: [
       "Runs beside each PgBouncer. Reads the address of the primary from etcd, writes it to PgBouncer's configuration and " +
-        'reloads PgBouncer. If etcd is down or has an invalid address, PgBouncer keeps its configuration.',
+        'reloads PgBouncer. If etcd is down or the published address is invalid, PgBouncer keeps its configuration.',
     ],
     statuses: daemon,
   },
@@ -111,10 +111,10 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'If a step fails before the primary has moved, pgcm first lets the clients continue on the old primary, and then ' +
         'undoes everything else. You can run the command on any machine that reaches etcd and the nodes.',
       'Until the move begins, Ctrl-C (or SIGTERM, or closing the terminal) undoes everything and ends the command. Once ' +
-        'the move has begun, the command finishes the move before it ends, because a move must not stop half-way. A ' +
-        'second Ctrl-C ends the command immediately. Then clients continue after pause-expiry, or as soon as you run ' +
+        'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
+        'second Ctrl-C kills the command immediately. Clients then continue after the pause-expiry timeout, or as soon as you run ' +
         '`pgcm cleanup`.',
-      'Clients wait in four phases, and each phase has a limit: pause-timeout for the end of open ' +
+      'Clients wait in four phases, each limited by an option: pause-timeout for the end of open ' +
         'transactions, twice pacemaker-timeout for the request to the cluster manager, promote-timeout for ' +
         'the promotion, and resume-timeout for PgBouncer to connect to the new primary. pause-expiry ' +
         'limits the whole wait.',
@@ -138,18 +138,18 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Cancels moves that pgcm requested from the cluster manager. Then lets all clients continue on the server that ' +
         'they use now, and deletes the pause request and the lock of a dead failover. If the cluster manager ' +
-        'might still move the primary, clients stay paused. Prints one line for each thing that it found.',
-      'Without this command, the same clean-up happens automatically, but later: clients continue after pause-expiry, the ' +
+        'might still move the primary, clients stay paused. Prints one line for each leftover it finds.',
+      'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
         'lock expires after 10 s, and supervise cancels an abandoned move within a minute.',
       'You can run this command at any time, and repeat it. If a failover is still running, the command changes nothing ' +
-        'and names that failover.',
+        'and reports which failover it is.',
     ],
     statuses: [
-      ['0', 'success: nothing is left'],
+      ['0', 'success: nothing is left to clean up'],
       ['1', 'an unexpected error'],
       usual[2],
       ['3', 'refused because a failover is running: nothing was changed'],
-      ['6', 'something is left: the output says what, and why'],
+      ['6', 'something could not be cleaned up: the output says what, and why'],
       [interrupted[0], `${interrupted[1]}: run the command again`],
     ],
   },
@@ -159,8 +159,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Only with cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
         'PostgreSQL. If the folder postgres-data-dir is empty, the command creates a database there. If a ' +
         'primary already runs there, the command takes over this primary without a restart. Then start ' +
-        '`pgcm supervise` on this host. From then on, it runs PostgreSQL.',
-      'Other hosts need no command. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
+        '`pgcm supervise` on this host. From then on, supervise runs PostgreSQL.',
+      'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
     ],
     statuses: [
       ['0', 'success'],
@@ -174,7 +174,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'stop or allow all automatic actions of pgcm',
     about: [
       'Only with cluster-manager = "native". After `pgcm maintenance on`, PostgreSQL keeps running on all members, but pgcm ' +
-        'starts, stops and promotes nothing. So you can restart PostgreSQL or change its settings by hand. If the primary ' +
+        'no longer starts, stops or promotes it. So you can restart PostgreSQL or change its settings by hand. If the primary ' +
         'fails during that time, there is no new primary until you run `pgcm maintenance off`.',
       'Without an argument, the command only prints whether maintenance is on.',
     ],
@@ -184,7 +184,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'create a new record of who may be promoted, after the old record was lost',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
-        "or with pgcm's own resource agent. pgcm promotes no member if the record in etcd is missing, " +
+        "or with pgcm's own resource agent. pgcm promotes no member if the entitlement record in etcd is missing, " +
         'belongs to another cluster, or is older than a record that a member has already seen. Run ' +
         '`pgcm adopt NODE` on NODE. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
@@ -193,7 +193,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'to run, but no other member may run as a primary.',
       "With pgcm's own resource agent, run the command as root. All other members must be down. pgcm " +
         'checks that the cluster manager has quorum and reports these members as stopped, and that no ' +
-        'program answers on their PostgreSQL port. Start the other members when NODE is the primary. They ' +
+        'program answers on their PostgreSQL port. Start the other members once NODE is the primary. They ' +
         'will follow NODE.',
     ],
     statuses: [
@@ -210,11 +210,11 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Asks etcd and every Postgres node. Shows the role, replication state and timeline of each member, and the server ' +
         'to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
         'shows who holds the failover lock, and the last failovers. ' +
-        'The end of the output lists what is wrong and what could not be found out. The command changes nothing.',
+        'The end of the output lists what is wrong and what could not be checked. The command changes nothing.',
     ],
     statuses: [
       ['0', 'everything is fine'],
-      ['1', 'something is wrong or could not be found out: the output says what'],
+      ['1', 'something is wrong or could not be checked: the output says what'],
       usual[2],
       interrupted,
     ],
@@ -231,8 +231,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'print a connection URI that stays valid when the primary moves',
     about: [
       'For clients that do not use PgBouncer. Prints a URI for libpq with all members of the cluster. libpq tries them in ' +
-        'order until it finds a member with the right role. The current primary comes first, or with --role replica the ' +
-        'healthy standbys. The URI does not contain a password.',
+        'order until it finds a member with the right role. The current primary comes first. With --role replica, the ' +
+        'healthy standbys come first. The URI does not contain a password.',
     ],
     statuses: [...usual, interrupted],
   },

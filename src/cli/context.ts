@@ -14,7 +14,10 @@ export interface CommandContext<C extends CommandName> {
   /** The options that are declared for this command. */
   readonly config: ConfigOf<C>;
   readonly log: Log;
-  /** Aborted by the first SIGINT, SIGTERM or SIGHUP. The reason is an `Interrupted`, which contains the exit status. */
+  /**
+   * Aborted by the first SIGINT, SIGTERM or SIGHUP. `signal.reason` is then an `Interrupted` object with the exit
+   * status.
+   */
   readonly signal: AbortSignal;
   /** The environment variables that systemd sets for a service. */
   readonly env: NotifyEnvironment;

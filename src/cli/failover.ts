@@ -30,13 +30,14 @@ import {
 } from './parts.js';
 
 /**
- * During a failover, pgcm also reads each watched etcd key at this interval, in case a watch no longer reports changes.
+ * `pgcm failover` polls the etcd keys that it watches at this interval, as a fallback in case a watch silently stops
+ * reporting changes.
  */
 const POLL_INTERVAL = 2_000;
 
 export const run: Command<'failover'> = (context) => runFailover(context);
 
-/** @param steps only tests replace the steps, for example to kill a process during a certain step */
+/** @param steps lets tests override the switchover steps, for example to kill a process during one of them */
 export async function runFailover(
   { config, log, signal, stdout }: CommandContext<'failover'>,
   { steps = switchoverSteps }: { readonly steps?: readonly Step<SwitchoverContext>[] } = {},
@@ -92,7 +93,7 @@ function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
     pauseTimeout: config['pause-timeout'],
-    // 0 means an endless pause. pgcm accepts 0 only if allow-endless-pause is set.
+    // 0 means that the pause never expires. pgcm accepts 0 only if allow-endless-pause is set.
     pauseExpiry: expiry === 0 ? 'never' : expiry,
     resumeTimeout: config['resume-timeout'],
     moveTimeout: config['pacemaker-timeout'],

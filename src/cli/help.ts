@@ -48,7 +48,7 @@ function optionsIntroduction(): readonly string[] {
   return [
     'Options:',
     ...indent(
-      'A DURATION looks like 500ms, 3s or 1m30s. Three dots mean that you can give several values, separated by commas. ' +
+      'A DURATION looks like 500ms, 3s or 1m30s. Options shown with "..." take several values, separated by commas. ' +
         'You can also set an option as an environment variable or in the TOML file. For example, PGCM_ETCD_TIMEOUT and the ' +
         'TOML key etcd-timeout mean the same as --etcd-timeout.',
       2,

@@ -11,7 +11,7 @@ export interface HttpParts {
   readonly daemon: 'supervise' | 'proxy';
   /** The value of the option http-address. */
   readonly address: string;
-  /** The pages of this daemon in addition to /healthz, /readyz and /metrics. */
+  /** Extra pages to serve besides /healthz, /readyz and /metrics. */
   readonly pages: readonly (readonly [path: string, page: Page])[];
   readonly vitals: Vitals;
   readonly ready: () => HealthAnswer;

@@ -22,7 +22,7 @@ export const run: Command<'init'> = async ({ config, signal, stdout }) => {
   await runSteps(steps, stdout);
   const join = `pgcm join ${host.address} --token ${await newToken(system)}`;
   stdout.write(`
-The cluster runs. Add two more hosts, so that it survives the loss of a host. Install pgcm there, and run:
+The cluster runs. Add two more hosts, so that it survives the loss of a host. Install pgcm on both, and run:
   ${join}
 
 On each host with an application, run:

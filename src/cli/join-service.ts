@@ -14,7 +14,7 @@ import { openEtcd } from './parts.js';
 /** systemd listens on the port, and passes the socket to pgcm as this file descriptor (socket activation). */
 const SOCKET = 3;
 
-/** The service ends after this time without a connection. systemd starts it again when it is needed. */
+/** The service exits after this many milliseconds without a new connection. systemd restarts it on demand. */
 const IDLE = 60_000;
 
 export const run: Command<'join-service'> = async ({ config, log, signal, stdout }) => {

@@ -25,7 +25,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   });
   const host = await thisHost(config, address);
   const system = new System(signal);
-  // `pgcm join` enables this systemd unit last. So if the unit is enabled, this host has already joined.
+  // This is the last systemd unit that `pgcm join` enables. If it is enabled, this host has already joined.
   const last = app ? 'pgcm-renew.timer' : 'pgcm-join.socket';
   if (await system.succeeds('systemctl', ['is-enabled', '--quiet', last])) {
     throw new PgcmError(
@@ -36,7 +36,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   const access = { externalEtcd: externalEtcd(config), log: silent };
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   const steps = app ? appSteps(given) : databaseSteps(given);
-  stdout.write(`${host.name} (${host.address}) joins the cluster of ${via}.\n\n`);
+  stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   if (config['dry-run']) {
     showPlan(steps, stdout);
     return 0;
@@ -50,7 +50,7 @@ Connect:           psql '${connectionString('localhost')}'
   if (!app) {
     stdout.write(`Show the cluster:  pgcm status
 Move the primary:  pgcm failover
-Add a host:        pgcm token. With three database hosts, the cluster survives the loss of any of them
+Add a host:        pgcm token. With three database hosts, the cluster survives the loss of any one
 `);
   }
   return 0;

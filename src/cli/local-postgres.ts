@@ -35,7 +35,8 @@ export function postgresOptions(
 
 /**
  * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock.
- * Advisory locks conflict only within one database, so pgcm always connects to the database `postgres`.
+ * Advisory locks are per database, so this connection always uses the `postgres` database, regardless of
+ * postgres-database.
  */
 export function replicationOptions(
   config: Parameters<typeof postgresOptions>[0] & Pick<Config, 'replication-user' | 'replication-password'>,
@@ -47,8 +48,8 @@ export function replicationOptions(
 
 /**
  * Reads the data that shows whether an old primary can become a standby of the new primary: the control file of the old
- * primary, and the timeline histories of both servers. pgcm connects to the new primary over TCP, with postgres-user
- * and postgres-port.
+ * primary, and the timeline histories of both servers. pgcm connects to the new primary over TCP, using the options
+ * postgres-user and postgres-port.
  */
 export function evidenceReader(
   config: PostgresConfig,
@@ -59,7 +60,7 @@ export function evidenceReader(
   const binDir = config['postgres-bin-dir'];
   return async (dataDirectory, { address }, signal) => {
     const primary = await readPrimaryHistory({ ...options, socketDir: address }, signal);
-    // Read the control file only after the new primary has answered. So the control file is as recent as possible.
+    // Query the new primary first, so that the values from the control file are as fresh as possible.
     const control = await readControlFile(dataDirectory, { binDir, timeout }, signal);
     const ownHistory = await readLocalHistory(dataDirectory, control.timeline, timeout, signal);
     return { control, ownHistory, primary };

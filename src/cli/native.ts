@@ -37,7 +37,7 @@ const ANSWER = 1_000;
 /** How long a single member of etcd may take to answer. */
 const ETCD_ANSWER = 500;
 
-/** One iteration of the loop that manages PostgreSQL may take this long, for example for a clean shutdown. */
+/** The time allowed for one iteration of the loop that manages PostgreSQL. It must cover a clean shutdown. */
 const LONGEST_TURN = 120_000;
 
 const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';
@@ -49,7 +49,7 @@ interface NativeSurroundings {
   readonly log: Log;
 }
 
-/** Creates everything that pgcm needs, with cluster-manager = "native", to run PostgreSQL on this host. */
+/** Creates everything that pgcm needs to run PostgreSQL on this host (cluster-manager = "native"). */
 export async function nativeOptions(
   config: NativeConfig,
   etcd: Etcd,
@@ -60,8 +60,8 @@ export async function nativeOptions(
   const stateDirectory = config['agent-state-dir'];
   const local = replicationOptions(config, tls);
   const lock = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
-  // Keep the connections to the other members open. A standby queries these members before its promotion, and clients
-  // wait during that time.
+  // Keep the connections to the other members open. A standby queries the other members before it is promoted, and
+  // connecting only then would keep clients waiting longer.
   const apis = new Map<string, NodeApi>();
   const apiOf = (endpoint: string): NodeApi => {
     const api = apis.get(endpoint) ?? nodeApi(endpoint, identity);
@@ -85,8 +85,8 @@ export async function nativeOptions(
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_ANSWER, signal),
-    // A new etcd leader resets the expiry of every lease. So do not change the leader while `pgcm failover` runs. If
-    // that command were killed, its lock would expire later, and clients would wait longer.
+    // Do not change the etcd leader while `pgcm failover` holds its lock. The lock is tied to a lease, and a new leader
+    // resets every lease's TTL. If the command has been killed, that would keep clients paused for longer.
     leadElsewhere: async (signal) =>
       (await lock.owner(signal)) === undefined ? etcd.leadElsewhere(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],
@@ -127,7 +127,10 @@ export function serverOptions(
   };
 }
 
-/** Returns member-name, or else the host name. The domain is kept only if cluster-members includes it. */
+/**
+ * Returns the `member-name` option, or the host name if that option is empty. The domain is stripped from the host name
+ * unless `cluster-members` lists the fully qualified name.
+ */
 export function memberName(
   config: { readonly 'member-name': string; readonly 'cluster-members'?: readonly string[] },
   host = hostname(),

@@ -21,8 +21,8 @@ export type Invocation =
 interface Words {
   readonly positionals: readonly string[];
   /**
-   * The words among `positionals` that messages must not show. They follow an option with a password, so they may be
-   * the rest of a password that contains a space and was not quoted.
+   * The words among `positionals` that messages must not show. They follow a password option, so they may be the rest
+   * of an unquoted password with spaces.
    */
   readonly secrets: ReadonlySet<string>;
   readonly flags: Map<OptionName, readonly string[]>;
@@ -109,8 +109,7 @@ function readWords(args: readonly string[]): Words {
   const flags = new Map<OptionName, readonly string[]>();
   const switches = new Set<'help' | 'version'>();
   const problems: string[] = [];
-  // The word after an unknown option is probably the value of this option. So this word is ignored, unless it is the
-  // name of a command.
+  // Ignore the word after an unknown option, since it is probably the option's value. Command names are never ignored.
   let valueOfUnknown: number | undefined;
   for (const token of tokensOf(args)) {
     if (token.kind === 'positional') {
@@ -173,9 +172,8 @@ function parse(
 }
 
 /**
- * Corrects two mistakes of parseArgs, and parses the remaining words again. parseArgs reads `--a --b` as `--a` with
- * the value "--b". pgcm reports instead that `--a` has no value. parseArgs also reads `-abc` as three options. For
- * pgcm, `-abc` is one unknown option.
+ * Tokenises the arguments like Node's parseArgs, with two differences. In `--a --b`, "--b" is the next option, not the
+ * value of `--a`. And `-abc` is one unknown option, not three short ones.
  */
 function tokensOf(args: readonly string[], offset = 0): readonly Token[] {
   const tokens: Token[] = [];
@@ -197,8 +195,8 @@ function tokensOf(args: readonly string[], offset = 0): readonly Token[] {
 }
 
 /**
- * The message does not show the text after `=`, because this text may be a password. For the same reason, it shows only
- * the first letter after a single dash, unless the word resembles the name of an option.
+ * Returns the error message for an unknown option, without revealing a possible password. `--foo=secret` is shown as
+ * `--foo`, and `-psecret` as `-p`. A single-dash word that resembles a known option is not shortened.
  */
 function unknownOption(arg: string): string {
   const [written = ''] = arg.split('=');

@@ -113,8 +113,8 @@ export function bouncersOf(
     | 'pgbouncer-timeout'
   >,
 ): readonly Bouncer[] {
-  // `pgbouncerSockets` never returns undefined here, because loading the configuration has checked that the lists
-  // pgbouncer-socket-dir and pgbouncer-port fit together.
+  // `pgbouncerSockets` never returns undefined here. The config loader has already checked that the lists
+  // pgbouncer-socket-dir and pgbouncer-port have compatible lengths.
   const sockets = pgbouncerSockets(config) ?? [];
   return sockets.map(
     ({ dir, port }) =>
@@ -130,8 +130,8 @@ export function bouncersOf(
 }
 
 /**
- * Loads the files that the options `api-tls-*` or `etcd-tls-*` name. Returns undefined if none of these options is set.
- * A daemon runs the returned object as a background task, which reloads the files.
+ * Loads the TLS files given in the options `api-tls-*` or `etcd-tls-*`. Returns undefined if none of these options is
+ * set. A daemon runs the returned object as a background task, which reloads the files.
  */
 export async function certificates<P extends 'api' | 'etcd'>(
   prefix: P,
@@ -144,7 +144,7 @@ export async function certificates<P extends 'api' | 'etcd'>(
   return isUsed ? await Certificates.open(`${prefix}-tls-*`, paths, log) : undefined;
 }
 
-/** The TLS settings for TCP connections to PostgreSQL. Undefined: no encryption. */
+/** The TLS settings for TCP connections to PostgreSQL. Returns undefined if TLS is disabled. */
 export async function postgresTls(
   config: Pick<Config, 'postgres-tls' | 'postgres-tls-ca'>,
 ): Promise<PostgresTls | undefined> {
@@ -171,9 +171,9 @@ export async function apiIdentity(
 }
 
 /**
- * Returns failover-api-endpoints. With cluster-manager = "native", this option is optional. If it is not set, this
- * function returns the endpoints of the members that etcd lists. If etcd does not answer, pgcm assumes that the members
- * run on the hosts of etcd, as after `pgcm init`.
+ * Returns the value of the option failover-api-endpoints. In a native cluster, the default is the endpoints of the
+ * members that are registered in etcd. If etcd does not answer, the members are assumed to run on the etcd hosts, which
+ * is how `pgcm init` sets up a cluster.
  */
 export async function apiEndpoints(
   config: Pick<Config, 'failover-api-endpoints' | 'etcd-endpoints' | 'cluster-manager'> & FollowConfig,

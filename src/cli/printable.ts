@@ -3,7 +3,7 @@ import type { Output } from './context.js';
 /**
  * Escapes control characters as \uXXXX, which is also valid in JSON and TOML. Without escaping, a database user could
  * put control characters into a statement or an application_name, and change what the operator sees on the terminal.
- * Characters that change the direction of text are also shown in this way. All output of the commands goes through this
+ * Unicode characters that change the text direction are escaped too. All output of the commands goes through this
  * function.
  */
 export function printable(output: Output): Output {

@@ -38,8 +38,7 @@ import { proxyHttp } from './proxy-http.js';
 import { version } from './version.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
-  // pgcm reads the template of pgbouncer.ini first. So if the template is invalid, pgcm ends before it has changed
-  // anything.
+  // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
   const bouncerConfig = await openTemplate(config, signal);
   const etcdTls = await certificates('etcd', config, log);
   const etcd = await openEtcd(config, log, etcdTls);
@@ -55,7 +54,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
-    // If an etcd member fails, the primary on the same host may have failed, too. So the proxy checks the primary now.
+    // When an etcd member fails, probe the primary at once: both may run on the same host.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
@@ -107,8 +106,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 };
 
 /**
- * How long the proxy waits before it chooses again which etcd member to connect to. Right after a switchover, clients
- * and etcd are busy.
+ * The proxy reconsiders which etcd member to use periodically and after each route change. It first waits this long,
+ * because clients and etcd are busy right after a switchover.
  */
 const CALM: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 10_000;
@@ -175,9 +174,9 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
 const HANDSHAKE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Without probe-user, the proxy checks the primary with this probe. It begins a login, but does not complete it. The
- * login uses the role postgres, because almost every cluster has this role. If the role does not exist, PostgreSQL
- * writes a line to its log for each probe.
+ * The fallback probe of the primary, used when the option probe-user is not set. It begins a login, but does not
+ * complete it. The login uses the role postgres, because almost every cluster has this role. If the role does not
+ * exist, PostgreSQL writes a line to its log for each probe.
  */
 function handshakeProbe(config: ConfigOf<'proxy'>): HandshakeProbe {
   return new HandshakeProbe({

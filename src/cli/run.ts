@@ -127,7 +127,8 @@ const LOGGING: readonly CommandName[] = [
 ];
 
 /**
- * The configuration file may set log-format. So pgcm logs the lines about this file only after it has read the file.
+ * Creates the logger. The configuration file can set `log-format`, so nothing can be logged until the file has been
+ * read. That is why the `configFileLoading` event is logged after the fact.
  */
 async function startLog(
   { config, file, warnings }: Loaded,

@@ -24,7 +24,10 @@ export function requireRoot(command: string): void {
   );
 }
 
-/** @param towards the address of another host. By default, pgcm uses the local address that reaches that host. */
+/**
+ * @param towards the address of another host. If member-address is not set, pgcm uses the source address of a
+ * connection to that host.
+ */
 export async function thisHost(
   config: Pick<Config, 'member-name' | 'member-address'>,
   towards?: string,
@@ -32,7 +35,7 @@ export async function thisHost(
   return { name: memberName(config), address: config['member-address'] || (await ownAddress(towards)) };
 }
 
-/** The etcd that an administrator has chosen with the etcd options. Undefined: pgcm creates one. */
+/** Returns the existing etcd that the etcd options point to, or undefined if pgcm should set up its own etcd. */
 export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEtcd | undefined {
   const settings = externalEtcdSettings(config);
   return settings && { settings, open: () => openEtcd(config, silent) };
@@ -52,8 +55,8 @@ export function showPlan(steps: readonly Step[], stdout: Output): void {
 }
 
 /**
- * Creates a token for `pgcm join` as the system user pgcm, because the join service runs as this user and must read the
- * token.
+ * Creates a token for `pgcm join`. Runs as the system user pgcm, because the service that answers join requests runs as
+ * this user and must be able to read the token.
  */
 export async function newToken(system: System, flags: readonly string[] = []): Promise<string> {
   const pgcm = programFile();

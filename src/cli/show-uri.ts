@@ -19,7 +19,7 @@ export const run: Command<'show-uri'> = async ({ config, log, signal, stdout }) 
     }
     if (topology === undefined) {
       const next = 'run `pgcm status` to see whether `pgcm supervise` runs on the Postgres nodes';
-      throw new PgcmError('unavailable', `etcd has no list of the members of the cluster: ${next}`);
+      throw new PgcmError('unavailable', `etcd has no list of cluster members: ${next}`);
     }
     const fallback = config['replica-fallback'];
     const health = nextHealth(topology, new Map(), config['max-replica-lag'], 0);

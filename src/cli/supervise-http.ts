@@ -51,8 +51,8 @@ export interface RemoteHttpParts extends Omit<SuperviseHttpParts, 'config' | 'bo
 }
 
 /**
- * The HTTP server of `pgcm supervise` when it watches the PostgreSQL servers over the network. It has no local
- * PostgreSQL, so pages such as /primary and /replica do not exist.
+ * Creates the HTTP server for a `pgcm supervise` that monitors remote PostgreSQL servers. There is no local PostgreSQL,
+ * so pages such as /primary and /replica do not exist.
  */
 export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, daemon } = parts;
@@ -80,7 +80,10 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   return server && { services: [server, history], listening: server.listening };
 }
 
-/** The HTTP server of `pgcm supervise` and its background tasks. Undefined if http-address is off. */
+/**
+ * Creates the HTTP server for `pgcm supervise`, plus the background tasks that the server needs. Returns undefined if
+ * the option `http-address` is `off`.
+ */
 export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, bouncers, daemon } = parts;
   const { cluster, publisher, monitor: postgres, replication, janitor, keeper } = daemon;
@@ -122,8 +125,8 @@ export interface SuperviseMetricsParts extends SuperviseMetricsSources {
 }
 
 /**
- * All metrics of supervise. pgcm reads the values from `parts` only when somebody scrapes the metrics. So the
- * documentation can list the metrics without a running supervise.
+ * All metrics of `pgcm supervise`. Their values are read from `parts` only at scrape time. This lets the documentation
+ * generator list the metrics without starting the daemon.
  */
 export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metric[] {
   const { version, vitals, etcd, cluster, postgres, reached, janitor, keeper } = parts;
@@ -140,7 +143,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
   ];
 }
 
-/** All metrics of `pgcm supervise` when it watches the PostgreSQL servers over the network. */
+/** All metrics of a `pgcm supervise` that monitors remote PostgreSQL servers. */
 export function remoteMetricsOf(
   parts: Pick<
     SuperviseMetricsParts,

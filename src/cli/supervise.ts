@@ -38,7 +38,7 @@ import {
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './supervise-http.js';
 import { version } from './version.js';
 
-/** Opens the files and connections that the options name, and runs supervise. */
+/** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
   const { config } = given;
   const log = managerLog(given.log, () => config['cluster-manager']);
@@ -126,15 +126,18 @@ async function besidePostgres(opened: Opened): Promise<number> {
   }
 }
 
-/** Runs `pgcm supervise` when it watches the PostgreSQL servers over the network. See src/node/remote-daemon.ts. */
+/**
+ * Runs `pgcm supervise` in remote mode, in which it monitors the PostgreSQL servers over the network. See
+ * src/node/remote-daemon.ts.
+ */
 async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;
   const options = postgresOptions(config, toPostgres);
   const sql = (address: Address, port: number): Sql =>
     new LocalPostgres({ ...options, socketDir: address, port });
-  // Most clusters require a password for connections from other hosts. So without a password, pgcm does not try to
-  // connect. Failed logins would only fill the log of PostgreSQL.
+  // Most clusters require a password for connections from other hosts. So pgcm connects to PostgreSQL only if
+  // postgres-password is set. Otherwise it would fill the server log with failed logins.
   const daemon = remoteDaemon({
     ...common,
     members,
@@ -149,7 +152,7 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
   return await serve(opened, daemon, http);
 }
 
-/** Serves the failover API, and runs all parts until the process is asked to stop. */
+/** Serves the failover API, and runs the background services until the process is asked to stop. */
 async function serve(
   { context: { config, log, signal, env }, common: { vitals }, apiTls, etcdTls }: Opened,
   { node, services }: Pick<RemoteDaemon, 'node' | 'services'>,

@@ -8,9 +8,9 @@ import type { Command } from './context.js';
 import { newToken, requireRoot, thisHost } from './setup.js';
 
 /**
- * Creates a token for `pgcm join`. If root runs this command, it creates the token as the system user pgcm, because the
- * join service runs as this user and must read the token. For root, it also prints the complete `pgcm join` command for
- * the new host.
+ * Creates a token for `pgcm join`. When run as root, it switches to the system user pgcm to create the token, and
+ * prints the complete `pgcm join` command. The service that handles join requests runs as that user, and must be able
+ * to read the token.
  */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;

@@ -10,15 +10,15 @@ interface Answer {
 }
 
 /**
- * A known address is read again only after this time, because an address rarely changes. With some cluster managers,
- * reading an address starts a program, which takes CPU time while clients may be waiting.
+ * How long an address is cached. Addresses rarely change, and with some cluster managers each lookup spawns a process.
+ * That could slow down a switchover while clients are waiting.
  */
 const MAX_AGE: Milliseconds = 60_000;
 
 /** If an address could not be read, pgcm tries again after this time. */
 const RETRY_AFTER: Milliseconds = 1_000;
 
-/** Remembers the addresses of the members. Known addresses are read again only by `refresh`. */
+/** Caches the addresses of the members. Only `refresh` updates an address that is already cached. */
 export class Addresses {
   readonly #read: (member: string, signal: AbortSignal) => Promise<Address>;
   readonly #maxAge: Milliseconds;
@@ -29,7 +29,7 @@ export class Addresses {
     this.#maxAge = maxAge;
   }
 
-  /** The last known addresses. An unknown address is read now, unless the last attempt has just failed. */
+  /** Returns the cached addresses, and looks up the missing ones. A failed lookup is cached for RETRY_AFTER. */
   async of(members: readonly string[], signal: AbortSignal): Promise<ClusterView['addresses']> {
     const found = members.map(async (member) => {
       const last = this.#answers.get(member);

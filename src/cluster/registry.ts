@@ -26,7 +26,7 @@ export function createManager(name: keyof typeof managers, given: Given): Promis
   return managers[name](given);
 }
 
-/** For commands that use Pacemaker unless another cluster manager is configured. */
+/** Creates the default cluster manager, Pacemaker. `pgcm adopt` uses it unless the cluster is native. */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);
 }

@@ -17,8 +17,8 @@ export interface FileFindings {
 }
 
 /**
- * Reads the passwords and tokens that are in files, and checks the PEM files that the command uses. So pgcm reports
- * unreadable files at the start, together with other mistakes.
+ * Reads the passwords and tokens that are in files, and checks the PEM files that the command uses. This way,
+ * unreadable files are reported at startup, together with other configuration errors.
  */
 export async function useFiles(
   draft: Draft,
@@ -47,8 +47,8 @@ export async function useFiles(
 }
 
 /**
- * Whether pgcm uses the password file. If both a password and a password file are set, the stronger source wins: first
- * flags, then environment variables, then the configuration file.
+ * Whether pgcm uses the password file. If both a password and a password file are set, the usual precedence applies:
+ * flags override environment variables, which override the configuration file.
  */
 function winsOver({ values, origins: from }: Draft, file: OptionName, direct: OptionName): boolean {
   return values[direct] === '' || rank(from.get(file)) > rank(from.get(direct));
@@ -111,7 +111,7 @@ function lineOf(text: string, key: string): number {
 
 /**
  * Two files with the same settings have the same hash. Comments and the order of the options do not matter. Secrets are
- * left out, because somebody could guess passwords with the help of a hash from a log.
+ * left out, because the hash is logged and could be used to brute-force them.
  */
 export function hashOf({ table }: TomlFile): string {
   const plain = Object.entries(table)
@@ -144,8 +144,8 @@ export async function readTextFile(path: string, signal: AbortSignal): Promise<s
 
 /**
  * Refuses files that could block pgcm or fill its memory. Opening a named pipe blocks until another program writes to
- * the pipe. Until then, not even process.exit can end pgcm. Reading /dev/zero fills the memory. In a shell,
- * `<(command)` also creates a pipe. This pipe is allowed, because it is already open.
+ * the pipe. Until then, not even process.exit can end pgcm. Reading /dev/zero fills the memory. A pipe from the shell's
+ * process substitution, `<(command)`, is allowed, because it is already open.
  */
 async function refuseEndless(path: string): Promise<void> {
   const found = await stat(path);

@@ -4,8 +4,8 @@ import { formatDuration, parseDuration } from '../util/durations.js';
 import { formatSize, parseSize } from '../util/sizes.js';
 
 /**
- * A value, or the reason why the value is wrong. In a message, `why` follows the name of the option. `why` does not
- * contain the value of a secret option.
+ * A value, or the reason why the value is wrong. Error messages print the reason after the option name. The reason
+ * never includes the value of a secret option.
  */
 export type Reading<T> =
   | { readonly ok: true; readonly value: T }
@@ -13,7 +13,7 @@ export type Reading<T> =
 
 /** The type of an option: how its values are read and written. */
 export interface Kind<T> {
-  /** `DURATION` in `--etcd-timeout DURATION`. Empty for a switch, which needs no value. */
+  /** The placeholder in help texts, such as `DURATION` in `--etcd-timeout DURATION`. It is empty for boolean flags. */
   readonly label: string;
   /** If true, the value must never be printed. */
   readonly secret: boolean;
@@ -49,7 +49,7 @@ export function size(): Kind<number> {
   );
 }
 
-/** Builds an option type whose values are strings in TOML. `more` overrides single properties of this type. */
+/** Builds an option type whose values are strings in TOML. `more` overrides individual properties of this type. */
 function textKind<T>(
   label: string,
   read: (text: string) => Reading<T>,
@@ -82,14 +82,14 @@ export function text({ empty }: { readonly empty: 'allowed' | 'refused' }, label
   );
 }
 
-/** A file or folder. An empty text means "none". */
+/** A file or folder. An empty string means "none". */
 export function path(empty: 'allowed' | 'refused'): Kind<string> {
   return text({ empty }, 'PATH');
 }
 
 /**
  * A secret that is sent in a request header, such as api-token. A short secret is refused, because it could be guessed.
- * An empty text means that there is no secret.
+ * An empty string means that there is no secret.
  */
 export function token(shortest: number): Kind<string> {
   const base = secret();
@@ -109,7 +109,7 @@ export function token(shortest: number): Kind<string> {
   };
 }
 
-/** A password. No message quotes it. */
+/** A password. It never appears in messages. */
 export function secret(): Kind<string> {
   return textKind(
     'SECRET',
@@ -217,7 +217,7 @@ interface ListRules {
 
 /**
  * Several values of the same type. Flags and environment variables separate the values by spaces or commas. In TOML,
- * the values can be an array, a text with spaces or commas, or a single value.
+ * the values can be an array, a space- or comma-separated string, or a single value.
  */
 export function list<T>(
   element: Kind<T>,

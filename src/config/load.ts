@@ -21,7 +21,7 @@ import {
   type Source,
 } from './sources.js';
 
-/** All mistakes in the options. Each one is printed on its own line. */
+/** Collects all configuration errors. Each one is printed on its own line. */
 export class UsageError extends PgcmError {
   readonly problems: readonly string[];
 
@@ -33,12 +33,15 @@ export class UsageError extends PgcmError {
 }
 
 export interface LoadRequest {
-  /** Undefined for show-config, which accepts the options of all commands, and does not read password files. */
+  /**
+   * The command whose options to load. `pgcm show-config` passes undefined, which accepts the options of all commands
+   * and skips the password files.
+   */
   readonly command: CommandName | undefined;
   readonly flags: Flags;
   readonly env: Environment;
   /**
-   * Mistakes in the command line that were already found. They are reported together with the mistakes in the options.
+   * Errors that the caller found while parsing the command line. loadConfig reports them along with any that it finds.
    */
   readonly problems: readonly string[];
   readonly signal: AbortSignal;
@@ -52,8 +55,8 @@ export interface Loaded {
 }
 
 /**
- * Reads and checks all options. Flags override environment variables, which override the file.
- * @throws UsageError with all mistakes
+ * Reads and checks all options. Flags override environment variables, which override the config file.
+ * @throws UsageError that lists all errors
  */
 export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   const { command, signal } = request;
@@ -96,7 +99,7 @@ interface Merged {
 }
 
 /**
- * Merges the values from the file, the environment and the flags. For each option, the last value wins. Wrong values
+ * Merges the values from the file, the environment and the flags. For each option, the last value wins. Invalid values
  * are reported even if they are overridden.
  */
 function merge(candidates: readonly Candidate[]): Merged {
@@ -148,7 +151,10 @@ function withoutEffect(origins: ReadonlyMap<OptionName, Origin>): readonly strin
 /** `pgcm init` writes this file. */
 const USUAL_FILE = '/etc/pgcm/config.toml';
 
-/** Reads the file that config-file names. An unreadable file is reported together with other mistakes. */
+/**
+ * Reads the config file (option `config-file`). If the file is unreadable, returns the error instead of throwing, so
+ * that all errors can be reported together.
+ */
 async function readFile(
   named: readonly Source[],
   signal: AbortSignal,

@@ -85,7 +85,7 @@ export function patroniUrl(): Kind<string> {
 
 /** @param value the URL as the administrator wrote it */
 function refusedUrl(url: string, value: string, whose: string, usualPort: number): string | undefined {
-  // Do not quote the URL, because the text before the @ may contain a password.
+  // Leave the URL out of the message, because the text before the @ may contain a password.
   if (url.includes('@')) return `a URL must not contain a user: use ${whose}-user and ${whose}-password-file`;
   if (!URL.canParse(url)) return `${quote(value)} is not a URL such as http://127.0.0.1:${usualPort}`;
   const { protocol, pathname, search, hash } = new URL(url);
@@ -126,8 +126,8 @@ export function memberAddress(): Kind<string> {
 
 /**
  * Returns a function that checks whether an address is in one of the given networks, such as `10.0.0.0/24`, `10.0.0.7`
- * or `2001:db8::/64`. Without networks, every address is allowed.
- * @throws Error if one of the texts is neither an address nor a network
+ * or `2001:db8::/64`. If the list is empty, every address is allowed.
+ * @throws Error if an entry is neither an address nor a network
  */
 export function allowedBy(networks: readonly string[]): (address: string) => boolean {
   if (networks.length === 0) return () => true;
@@ -146,12 +146,12 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
 
 /** Where a daemon serves HTTP. */
 export interface HttpPlace {
-  /** Undefined: all addresses of this machine. */
+  /** If undefined, the daemon listens on all addresses of this machine. */
   readonly host: string | undefined;
   readonly port: number;
 }
 
-/** The default ports differ, so that supervise and proxy can run on one host with the same configuration file. */
+/** The default ports differ, so that `pgcm supervise` and `pgcm proxy` can share a host and a configuration file. */
 const PORTS = { supervise: 8_632, proxy: 8_633 } as const satisfies Partial<Record<CommandName, number>>;
 
 /** @param value a valid `http-address`. @returns undefined if HTTP is off */

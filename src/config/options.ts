@@ -112,8 +112,8 @@ export const options = {
     default: '',
     commands: commandNames,
     explain:
-      'A TOML file with options. The file may contain the options of all commands. Flags and ' +
-      'environment variables override the file. If not set, pgcm uses /etc/pgcm/config.toml if this file exists.',
+      'A TOML file with options. The file may contain the options of all commands. Flags and environment ' +
+      'variables override the file. By default, pgcm reads /etc/pgcm/config.toml if it exists.',
   }),
   'log-format': option({
     kind: choice('auto', 'logfmt', 'json'),
@@ -143,8 +143,8 @@ export const options = {
     default: false,
     commands: ['join', 'token'],
     explain:
-      'For an application host. Such a host gets only PgBouncer, which leads to the primary. With pgcm token: ' +
-      'the new token admits only application hosts.',
+      'Joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm token: the new token ' +
+      'admits only application hosts.',
   }),
   hosts: option({
     kind: integer(1, 1_000),
@@ -182,16 +182,16 @@ export const options = {
     default: 3_000,
     commands: usingEtcd,
     explain:
-      'How long a request to etcd may take. Daemons repeat failed requests, and clients do not notice ' +
-      'these failures. If a request fails before a failover has moved the primary, the failover is undone, ' +
-      'and clients continue on the old primary.',
+      'How long a request to etcd may take. supervise and proxy retry failed requests, and clients do not ' +
+      'notice these failures. If a request fails before pgcm failover has moved the primary, the switchover ' +
+      'is undone, and clients continue on the old primary.',
   }),
   'etcd-dial-timeout': option({
     kind: duration(),
     default: 3_000,
     commands: usingEtcd,
     explain:
-      'How long connecting to an etcd member may take before pgcm tries the next member. While no member ' +
+      'How long pgcm tries to connect to an etcd member before it moves on to the next one. While no member ' +
       'answers, clients stay on the primary that they use now.',
   }),
   'etcd-keep-alive-time': option({
@@ -200,9 +200,9 @@ export const options = {
     commands: usingEtcd,
     explain:
       'After this time without traffic, pgcm checks its connection to etcd. If an etcd member stops ' +
-      'answering, clients may be sent to a new primary late. The delay is at most this time plus ' +
-      'etcd-keep-alive-timeout. Do not use a shorter time than the option --grpc-keepalive-min-time of ' +
-      'etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
+      'answering, pgcm may be slow to notice a new primary and send clients there. The delay is at most ' +
+      'this time plus etcd-keep-alive-timeout. Do not use a shorter time than the option ' +
+      '--grpc-keepalive-min-time of etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
   }),
   'etcd-keep-alive-timeout': option({
     kind: duration(),
@@ -217,16 +217,18 @@ export const options = {
     default: '/master',
     commands: usingEtcd,
     explain:
-      'The key in etcd that has the IP address of the primary. The keys of the failover lock begin with this key and a slash.',
+      'The key in etcd that holds the IP address of the primary. The lock that prevents concurrent ' +
+      'switchovers is stored under the prefix KEY/.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
     default: [],
     commands: daemons,
     explain:
-      'The networks of the Postgres nodes, for example 10.0.0.0/24. pgcm neither publishes nor follows ' +
-      'an address outside of these networks, and logs such an address. So somebody who can write to ' +
-      'etcd cannot send clients to a foreign server. If not set, every address is accepted.',
+      'The networks of the Postgres nodes, for example 10.0.0.0/24. pgcm rejects and logs any address ' +
+      'outside these networks: supervise does not publish it, and proxies do not use it. This stops an ' +
+      'attacker with write access to etcd from sending clients to an outside server. If not set, every ' +
+      'address is accepted.',
   }),
   'etcd-tls-ca': pemFile(
     'certificate',
@@ -296,28 +298,30 @@ export const options = {
     default: '',
     commands: ['proxy'],
     explain:
-      'auth_file of PgBouncer. If set, pgcm writes pgbouncer-user and the clients of the cluster to this file. So ' +
-      'clients log in to PgBouncer with their roles and passwords in PostgreSQL. Needs probe-user, and the function ' +
-      'pgcm.clients() in probe-database. pgcm init creates both. If not set, you maintain the file.',
+      'auth_file of PgBouncer. If set, pgcm fills this file with pgbouncer-user and with the application ' +
+      'roles from PostgreSQL. Clients can then log in to PgBouncer with their PostgreSQL credentials. Needs ' +
+      'probe-user, and the function pgcm.clients() in probe-database. pgcm init creates both. If not set, ' +
+      'you maintain the file.',
   }),
   'max-replica-lag': option({
     kind: size(),
     default: 16 * 1_024 ** 2,
     commands: [...daemons, 'show-uri'],
     explain:
-      'The largest lag with which a standby is listed under Replicas in templates. The lag is the WAL that ' +
-      'the standby has not flushed yet. A standby that was removed from the list returns when its lag is ' +
-      'at most half of this limit. pgcm publishes a lag below 1 MB as 0, and rounds a larger lag up to a ' +
-      'power of two. The health checks of supervise for standbys use the same limit for the WAL that the ' +
-      'standby has not replayed yet. A health check can set another limit with ?lag= in its URL.',
+      'A standby that lags by more than this is removed from the list Replicas, which configuration ' +
+      'templates can use. The lag is the WAL that the standby has not flushed yet. A standby that was ' +
+      'removed from the list returns when its lag is at most half of this limit. pgcm publishes a lag below ' +
+      '1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health checks that supervise ' +
+      'serves for standbys also use this limit, but compare it with the replay lag. A health check can set ' +
+      'another limit with ?lag= in its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
     default: 'none',
     commands: ['proxy', 'show-uri'],
     explain:
-      'What templates find under Replicas while no standby is healthy. none: nothing, so the template ' +
-      'decides what happens. primary: the primary.',
+      'What the template variable Replicas contains while no standby is healthy. none: nothing, so the ' +
+      'template decides what happens. primary: the primary.',
   }),
   'pgbouncer-timeout': option({
     kind: duration(),
@@ -333,16 +337,16 @@ export const options = {
     default: 5_000,
     commands: ['proxy'],
     explain:
-      'If pgcm cannot connect PgBouncer to a new primary, pgcm tries again after at most this long. pgcm ' +
-      'waits for a shorter time before its first retries. When the problem is solved, clients may still ' +
-      'wait this long.',
+      'The longest delay between retries when pgcm cannot point PgBouncer to a new primary. The first ' +
+      'retries come sooner. After the problem is fixed, clients may have to wait this long for the next ' +
+      'retry.',
   }),
   'etcd-stream-poll-interval': option({
     kind: duration(),
     default: 60_000,
     commands: ['proxy'],
     explain:
-      'pgcm watches its keys in etcd, and also reads them this often. If a watch fails silently, pgcm ' +
+      'How often pgcm reads its keys in etcd, in addition to watching them. If a watch fails silently, pgcm ' +
       'notices a new primary only at the next read. Until then, clients are not sent to the new primary.',
   }),
   'etcd-get-timeout': option({
@@ -378,13 +382,14 @@ export const options = {
     default: false,
     commands: ['supervise'],
     explain:
-      'Allows supervise to start with an unprotected failover API that other hosts can reach. The ' +
-      'failover command of pgsql-cluster-manager needs this, because it supports neither tokens nor TLS.',
+      'Allows supervise to start with an unprotected failover API that other hosts can reach. The failover ' +
+      'command of pgsql-cluster-manager (the predecessor of pgcm) needs this, because it supports neither ' +
+      'tokens nor TLS.',
   }),
   'api-tls-ca': pemFile(
     'certificate',
     api,
-    'The CA certificate for the failover API, in PEM format. Both sides must show a certificate of this ' +
+    'The CA certificate for the failover API, in PEM format. Client and server must present a certificate from this ' +
       'CA. Needs api-tls-cert and api-tls-key.',
   ),
   'api-tls-cert': pemFile(
@@ -398,25 +403,25 @@ export const options = {
     default: [],
     commands: ['supervise'],
     explain:
-      'Only with api-tls-*: the certificates that may do everything through the failover API. Name a ' +
-      'certificate by its common name, or by a host name or address for which it is valid. * allows ' +
-      'every certificate of api-tls-ca.',
+      'Only with api-tls-*: the client certificates that have full access to the failover API. Name a ' +
+      'certificate by its common name, or by a host name or address for which it is valid. The value * ' +
+      'allows every certificate signed by api-tls-ca.',
   }),
   'api-readers': option({
     kind: list(text({ empty: 'refused' }, 'NAME'), { distinct: true, empty: 'allowed' }),
     default: [],
     commands: ['supervise'],
     explain:
-      'Only with api-tls-*: the certificates that may only read the state of the cluster, as pgcm status ' +
-      'does. They do not see SQL statements.',
+      'Only with api-tls-*: the client certificates that have read-only access to the failover API. This is ' +
+      'enough for pgcm status. The text of SQL statements is hidden from these callers.',
   }),
   'http-address': option({
     kind: httpAddress(),
     default: '127.0.0.1',
     commands: daemons,
     explain:
-      'Where health checks and metrics are served over HTTP, without authentication. off disables them. ' +
-      'If no port is given, supervise uses 8632 and proxy uses 8633, so that both daemons can share a ' +
+      'Where health checks and metrics are served over HTTP, without authentication. The value off disables ' +
+      'them. If no port is given, supervise uses 8632 and proxy uses 8633, so that both daemons can share a ' +
       'configuration file.',
   }),
 
@@ -435,8 +440,9 @@ export const options = {
     default: 'stock',
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. stock: ' +
-      'ocf:heartbeat:pgsql. pgcm: ocf:pgcm:postgresql, with which supervise runs PostgreSQL (docs/agent.md).',
+      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. Use stock for ' +
+      'ocf:heartbeat:pgsql, and pgcm for ocf:pgcm:postgresql. With the latter, supervise runs PostgreSQL ' +
+      '(docs/agent.md).',
   }),
   'agent-socket': option({
     kind: path('refused'),
@@ -451,8 +457,8 @@ export const options = {
     default: '',
     commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew'],
     explain:
-      'Only if pgcm runs PostgreSQL: the name of this member. With Pacemaker, this is the name of the node. If not ' +
-      'set, the name of the host.',
+      'Only if pgcm runs PostgreSQL: the name of this member. With Pacemaker, this is the name of the node. ' +
+      'Defaults to the host name.',
   }),
   'member-address': option({
     kind: text({ empty: 'allowed' }, 'ADDRESS'),
@@ -477,7 +483,7 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": a primary counts as lost if it accepts connections, but has ' +
-      'written nothing to its disk for this time. Commits of clients wait until then.',
+      'written nothing to its disk for this time. Until then, clients that try to commit hang.',
   }),
   'isolation-timeout': option({
     kind: duration(),
@@ -485,8 +491,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long a primary keeps running when etcd does not answer. ' +
-      'After this time, the primary stops, unless all standbys that may be promoted still stream from it. ' +
-      'Until it stops, clients can read outdated data.',
+      'Meanwhile, its clients may read stale data. Exception: the primary stays up as long as every ' +
+      'promotable standby streams from it.',
   }),
   'patroni-urls': option({
     kind: list(patroniUrl(), { distinct: true, empty: 'allowed' }),
@@ -494,8 +500,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Where the REST API of Patroni answers, for example http://10.0.0.1:8008. The URL of one member is ' +
-      'enough, because this member names all other members. With several URLs, supervise can also start ' +
-      'while some members are down.',
+      'enough, because pgcm discovers the other members through it. With several URLs, supervise can also ' +
+      'start while some members are down.',
   }),
   'patroni-user': option({
     kind: text({ empty: 'allowed' }),
@@ -526,9 +532,9 @@ export const options = {
     default: 1_000,
     commands: ['supervise'],
     explain:
-      'How often each member of Patroni is asked whether it is the primary. While the primary is lost, ' +
-      'pgcm asks more often. pgcm may notice a new primary only when it asks the next time. Until then, ' +
-      'clients are not sent to the new primary.',
+      'How often each member of Patroni is asked whether it is the primary. While the primary is lost, pgcm ' +
+      'asks more often. pgcm might not notice a new primary until the next poll. Until then, clients are ' +
+      'not sent to the new primary.',
   }),
   'patroni-timeout': option({
     kind: duration(),
@@ -558,16 +564,16 @@ export const options = {
     default: 1_000,
     commands: ['supervise'],
     explain:
-      'If the address of the primary cannot be published, pgcm tries again after at most this long. When ' +
-      'etcd works again, clients may still wait this long for a new primary.',
+      'The longest delay between retries when pgcm cannot publish the address of the primary. After etcd ' +
+      'recovers, clients may have to wait this long for the next retry.',
   }),
   'pacemaker-poll-interval': option({
     kind: duration(),
     default: 1_000,
     commands: ['supervise'],
     explain:
-      'How often Pacemaker is asked who is primary. pgcm may notice a new primary only when it asks the ' +
-      'next time. Until then, clients are not sent to the new primary.',
+      'How often Pacemaker is asked who is primary. pgcm might not notice a new primary until the next ' +
+      'poll. Until then, clients are not sent to the new primary.',
   }),
   'pacemaker-get-timeout': option({
     kind: duration(),
@@ -593,7 +599,7 @@ export const options = {
     kind: text({ empty: 'refused' }),
     default: 'pgcm',
     commands: [...native, 'adopt'],
-    explain: 'The role with which pgcm checks PostgreSQL, makes checkpoints and ends transactions.',
+    explain: 'The role with which pgcm checks PostgreSQL, runs checkpoints and terminates transactions.',
   }),
   'postgres-database': option({
     kind: text({ empty: 'refused' }),
@@ -608,8 +614,8 @@ export const options = {
     default: 2_000,
     commands: [...native, 'adopt'],
     explain:
-      'How long the local PostgreSQL may take to answer a query of pgcm. During a failover, clients wait ' +
-      'for such a query: it shows whether the new primary accepts writes.',
+      'How long the local PostgreSQL may take to answer a query of pgcm. During a switchover, clients stay ' +
+      'paused until one of these queries confirms that the new primary accepts writes.',
   }),
   'postgres-tls': option({
     kind: choice('disable', 'require', 'verify-ca', 'verify-full'),
@@ -653,9 +659,9 @@ export const options = {
     default: 'async',
     commands: ['supervise'],
     explain:
-      'Only if pgcm runs PostgreSQL: what happens when commits have no standby to wait for. ' +
-      'async: pgcm records in etcd that no standby may be promoted, and then the primary continues alone. ' +
-      'strict: clients wait until a standby is back.',
+      'Only if pgcm runs PostgreSQL: what happens when no standby is available to confirm commits. async: ' +
+      'pgcm records in etcd that no standby may be promoted, and then the primary continues alone. strict: ' +
+      'clients wait until a standby is back.',
   }),
   'postgres-data-dir': option({
     kind: path('allowed'),
@@ -663,8 +669,8 @@ export const options = {
     commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config'],
     explain:
       'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. ' +
-      'Otherwise, pgcm only reads the control file in this directory before an old primary may rejoin. If ' +
-      'the option is not set, pgcm then uses the directory that PostgreSQL or the cluster manager reports.',
+      'Otherwise, it defaults to the directory that PostgreSQL or the cluster manager reports, and is only ' +
+      'used to check pg_control before an old primary rejoins.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -677,8 +683,9 @@ export const options = {
     default: '/var/lib/pgcm',
     commands: ['supervise', 'create', 'adopt'],
     explain:
-      'Only if pgcm runs PostgreSQL: the folder for facts that pgcm must not forget, for example the newest ' +
-      'record of who may be promoted. The folder must be on a disk, and outside of the data directory.',
+      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm, for example the newest ' +
+      'entitlement record that this member has seen. The folder must survive a reboot, and must be outside ' +
+      'the data directory.',
   }),
 
   // Only for adopt and cluster-config
@@ -712,8 +719,8 @@ export const options = {
     commands: native,
     explain:
       'The path of postgresql.conf, if this file is outside of the data directory. If not set, PostgreSQL ' +
-      'uses the file in the data directory, and pgcm keeps this file when a copy or a rewind replaces the ' +
-      'data.',
+      'uses the file in the data directory, and pgcm preserves that file when it runs pg_basebackup or ' +
+      'pg_rewind.',
   }),
   'postgres-log-file': option({
     kind: path('allowed'),
@@ -744,7 +751,9 @@ export const options = {
     kind: choice('show', 'on', 'off'),
     default: 'show',
     commands: ['maintenance'],
-    explain: 'on or off. Write it as an argument: pgcm maintenance on.',
+    explain:
+      'Turns maintenance mode on or off, or shows whether it is on. Write the value as an argument: pgcm ' +
+      'maintenance on.',
   }),
   'agent-etcd-user-file': option({
     kind: path('allowed'),
@@ -758,26 +767,26 @@ export const options = {
     default: false,
     commands: ['cluster-config'],
     explain:
-      'If pg_rewind cannot repair the data of a member, pgcm may replace this data with a copy from the ' +
-      'primary. If not set, such a member does not start, and the log shows the command that allows the ' +
-      'copy.',
+      'Allows pgcm to replace the data of a member with a copy from the primary if pg_rewind cannot repair ' +
+      'it. If not set, such a member does not start, and the log shows the command that allows the copy.',
   }),
   'agent-start-timeout': option({
     kind: duration(),
     default: 120_000,
     commands: ['cluster-config'],
     explain:
-      'How long Pacemaker waits for the start action of the agent. This action ends after 20 s at the latest, ' +
-      'even if PostgreSQL is still copying data. Without a primary, clients wait until every start has ended.',
+      'How long Pacemaker waits for the start action of the agent. This action ends after 20 s at the ' +
+      'latest, even if PostgreSQL is still copying data. Pacemaker does not promote a member while a start ' +
+      'action is running. If there is no primary, a slow start therefore keeps clients waiting.',
   }),
   'no-fencing': option({
     kind: boolean(),
     default: false,
     commands: ['cluster-config'],
     explain:
-      'For a cluster without fencing. If a member does not stop, Pacemaker does not fence the member, but ' +
-      'blocks the resource until an administrator acts. Also set stonith-enabled=false in Pacemaker, ' +
-      'because pgcm does not change this property.',
+      'Prints a configuration for a cluster without fencing. If a member fails to stop, Pacemaker does not ' +
+      'fence the member, but blocks the resource until an administrator acts. Also set ' +
+      'stonith-enabled=false in Pacemaker, because pgcm does not change this property.',
   }),
 
   // The proxy
@@ -786,8 +795,8 @@ export const options = {
     default: '',
     commands: ['proxy'],
     explain:
-      'The name of this proxy in etcd. The name must be unique and stay the same after a restart. If ' +
-      'not set: the host name.',
+      'The name of this proxy in etcd. The name must be unique and stay the same after a restart. Defaults ' +
+      'to the host name.',
   }),
   'proxy-socket': option({
     kind: path('refused'),
@@ -828,17 +837,17 @@ export const options = {
     explain:
       'How often the proxy checks whether clients can use the primary. With probe-user, the check is a ' +
       'transaction that writes nothing. Without probe-user, the proxy only begins a login. If the host of ' +
-      'the primary stops answering, the next check fails, and then the proxy makes the clients wait. After ' +
-      'other signs of a problem, the proxy checks immediately.',
+      'the primary stops answering, the next check fails, and then the proxy makes the clients wait. If the ' +
+      'proxy sees a sign of trouble between two checks, it checks immediately.',
   }),
   'probe-keep-connection': option({
     kind: boolean(),
     default: true,
     commands: ['proxy'],
     explain:
-      'Keeps the connection of probe-user open between two checks. So the proxy notices immediately that ' +
-      'a primary has died, before clients get a second error. Each proxy uses one of the max_connections ' +
-      'of the primary.',
+      'Keeps the connection of probe-user open between checks, so that the proxy notices immediately when ' +
+      'the primary dies. Clients that lost their connection are then held when they reconnect, instead of ' +
+      'getting another error. Each proxy uses one of the max_connections of the primary.',
   }),
   'hold-timeout': option({
     kind: durationOr('auto'),
@@ -856,12 +865,12 @@ export const options = {
     default: true,
     commands: ['proxy'],
     explain:
-      'Ends statements that hang on a lost primary. The proxy does so when the primary has not answered ' +
+      'Aborts statements that hang on a lost primary. The proxy does so when the primary has not answered ' +
       'two checks in a row, or when there is a new primary without a switchover. The proxy runs ss --kill, ' +
-      'which closes all connections from this host to probe-port on the lost primary. ss --kill needs ' +
-      'the capability CAP_NET_ADMIN. Without this capability, or if PgBouncer uses another port, the ' +
-      'tcp_* settings in the PgBouncer template end the hanging statements. With the template of pgcm, ' +
-      'this takes 3 seconds.',
+      'which closes all connections from this host to probe-port on the lost primary. ss --kill needs the ' +
+      'capability CAP_NET_ADMIN. Without this capability, or if PgBouncer uses another port, the tcp_* ' +
+      'settings in the PgBouncer template end the hanging statements. With the template of pgcm, this takes ' +
+      '3 seconds.',
   }),
 
   // Commands for administrators
@@ -870,10 +879,10 @@ export const options = {
     default: ['pg01:8080', 'pg02:8080', 'pg03:8080'],
     commands: ['failover', 'cleanup', 'status'],
     explain:
-      'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are the ' +
-      'Postgres nodes. If a node is missing here, pgcm does not check this node, and pauses its clients only if the node ' +
-      'has a proxy. With cluster-manager = "native", you need not set this option, because pgcm uses the list of members ' +
-      'in etcd.',
+      'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
+      'the Postgres nodes. pgcm does not check a node that is missing from this list. The clients of such a ' +
+      'node are paused only if it runs pgcm proxy. With cluster-manager = "native", you need not set this ' +
+      'option, because pgcm uses the list of members in etcd.',
   }),
   'health-check-timeout': option({
     kind: duration(),
@@ -905,9 +914,9 @@ export const options = {
     default: 25_000,
     commands: ['failover'],
     explain:
-      'The longest time that clients wait. After this time, the pause ends, even if the failover command ' +
-      'has died. If there is still no new primary, statements fail. The value must be smaller ' +
-      'than the timeouts of the clients and than query_wait_timeout of PgBouncer (120s), otherwise ' +
+      'The longest time that a switchover can keep clients paused. After this time, the pause ends, even if ' +
+      'the failover command has died. If there is still no new primary, statements fail. The value must be ' +
+      'smaller than the timeouts of the clients and than query_wait_timeout of PgBouncer (120s), otherwise ' +
       'clients get errors earlier. 0 means no limit, and needs allow-endless-pause.',
   }),
   'allow-endless-pause': option({
@@ -916,8 +925,8 @@ export const options = {
     commands: ['failover'],
     explain:
       'Allows pause-expiry = 0. If the failover command dies during such a pause, clients wait until ' +
-      'somebody resumes every PgBouncer by hand. There is one exception: a PgBouncer without a proxy ' +
-      'resumes its clients after an hour.',
+      'somebody resumes every PgBouncer by hand. There is one exception: a PgBouncer that is not managed by ' +
+      'pgcm proxy is resumed after an hour.',
   }),
   'promote-timeout': option({
     kind: duration(),
@@ -933,10 +942,10 @@ export const options = {
     default: 60_000,
     commands: ['failover'],
     explain:
-      'Before the pause, pgcm makes two checkpoints on the old primary, so that the old primary stops ' +
-      'faster. This option limits the time for both checkpoints together. During this time, clients are ' +
-      'not paused. When this time is over, the failover continues, even if a checkpoint is not complete. ' +
-      'Then clients may wait longer.',
+      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This option ' +
+      'limits the time for both checkpoints together. During this time, clients are not paused. When this ' +
+      'time is over, the failover continues, even if a checkpoint is not complete. In that case, the pause ' +
+      'may last longer.',
   }),
   'no-checkpoint': option({
     kind: boolean(),
@@ -951,15 +960,16 @@ export const options = {
     default: 60_000,
     commands: ['failover'],
     explain:
-      'How long the old primary may take to become a streaming standby. Clients already use the new ' +
-      'primary.',
+      'How long the old primary may take to become a streaming standby. This does not delay clients, ' +
+      'because they are already on the new primary.',
   }),
   'no-rejoin': option({
     kind: boolean(),
     default: false,
     commands: ['failover'],
     explain:
-      'pgcm does not start the old primary as a standby. With Pacemaker, the old primary stays down until an administrator starts it.',
+      'Skips restarting the old primary as a standby. With Pacemaker, the old primary stays down until an ' +
+      'administrator starts it.',
   }),
   to: option({
     kind: text({ empty: 'allowed' }, 'NODE'),
@@ -967,7 +977,7 @@ export const options = {
     commands: ['failover'],
     explain:
       'The new primary, by its name in the cluster manager. This member must have every acknowledged ' +
-      'commit. If not set: the synchronous standby.',
+      'commit. Defaults to the synchronous standby.',
   }),
   'dry-run': option({
     kind: boolean(),
@@ -975,16 +985,16 @@ export const options = {
     commands: ['failover', 'adopt', 'init', 'join', 'leave'],
     explain:
       'Prints what the command would do, but changes nothing. pgcm failover and pgcm adopt also run their ' +
-      'checks, and end with exit status 3 if the command would be refused. pgcm failover also prints how ' +
-      'long clients would wait.',
+      'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
+      'clients would wait.',
   }),
   force: option({
     kind: boolean(),
     default: false,
     commands: ['failover'],
     explain:
-      'Overrides findings whose only risk is that clients wait or get errors. Findings that risk data or ' +
-      'two primaries cannot be overridden.',
+      'Overrides findings whose only risk is that clients wait or get errors. Findings that could mean data ' +
+      'loss or split brain cannot be overridden.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),
@@ -1000,9 +1010,8 @@ export const options = {
     default: 16 * 1_024 ** 2,
     commands: ['failover'],
     explain:
-      'The largest lag of the new primary: the WAL that it has not flushed yet. With a larger lag, pgcm ' +
-      'refuses the failover, because clients would have to wait until the new primary has flushed this ' +
-      'WAL.',
+      'The maximum flush lag of the standby that is to be promoted. With a larger lag, pgcm refuses the ' +
+      'switchover, because clients would have to wait for the standby to catch up.',
   }),
   json: option({
     kind: boolean(),
@@ -1015,17 +1024,17 @@ export const options = {
     default: '',
     commands: ['cleanup'],
     explain:
-      'The id of a proxy that was removed for good. The checks of a failover no longer mention this ' +
-      'proxy. Stop the proxy first, because pgcm does not forget a proxy that is still registered.',
+      'The id of a proxy that was removed for good. pgcm forgets this proxy, so pgcm failover stops ' +
+      'reporting it. Stop the proxy first: this does not work while it is still registered in etcd.',
   }),
   role: option({
     kind: choice('primary', 'replica'),
     default: 'primary',
     commands: ['show-uri'],
     explain:
-      'Where the connections of the URI lead. primary: to the primary. replica: to a standby. While no ' +
-      'standby answers, connections for replica fail, or lead to the primary if replica-fallback is ' +
-      'primary. libpq finds the right member through target_session_attrs, which is part of the URI.',
+      'Whether the URI connects to the primary or to a standby (replica). A replica URI fails while no ' +
+      'standby answers. With replica-fallback = "primary", it falls back to the primary instead. libpq ' +
+      'finds the right member through target_session_attrs, which is part of the URI.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),
@@ -1059,7 +1068,7 @@ export const options = {
     commands: ['failover', 'cleanup'],
     explain:
       'How long the cluster manager may take to accept a command. The time to carry out the command does ' +
-      'not count. Clients are paused and wait meanwhile.',
+      'not count. During a switchover, clients stay paused while pgcm waits for the answer.',
   }),
 
   // This must be the last option. In a TOML file, all keys after an [[output]] header belong to that block.
@@ -1080,7 +1089,7 @@ export type OptionName = keyof typeof options;
 type ValueOf<O> = O extends Option<infer T> ? T : never;
 type CommandsOf<O> = O extends { readonly commands: readonly (infer C)[] } ? C : never;
 
-/** The values of all options. Durations are in milliseconds. An empty text means "not set". */
+/** The values of all options. Durations are in milliseconds. An empty string means "not set". */
 export type Config = { readonly [K in OptionName]: ValueOf<(typeof options)[K]> };
 
 /** The options that a command may read. Each of these options lists the command under `commands`. */
@@ -1094,7 +1103,7 @@ export const optionNames = Object.keys(options) as readonly OptionName[];
 /** The options that have a flag and an environment variable. */
 export const flagNames = optionNames.filter((name) => declaration(name).onlyInFile !== true);
 
-/** The declaration of an option, with the same type for all options. */
+/** Returns the declaration of an option, widened to a type that fits every option. */
 export function declaration(name: OptionName): Option<unknown> {
   return options[name];
 }
@@ -1103,7 +1112,7 @@ export function isOptionName(name: string): name is OptionName {
   return Object.hasOwn(options, name);
 }
 
-/** `PGCM_PAUSE_TIMEOUT` for `pause-timeout`. */
+/** Returns the environment variable of an option, for example `PGCM_PAUSE_TIMEOUT` for `pause-timeout`. */
 export function variableName(name: OptionName): string {
   return `PGCM_${name.toUpperCase().replaceAll('-', '_')}`;
 }

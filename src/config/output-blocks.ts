@@ -5,7 +5,7 @@ import { didYouMean, suggest } from './suggest.js';
 
 export interface Field<T> {
   readonly kind: Kind<T>;
-  /** Undefined: the key is required. */
+  /** A key without a default is required. */
   readonly default: { readonly value: T } | undefined;
   readonly explain: string;
 }
@@ -34,29 +34,29 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
       /^([A-Za-z0-9_][A-Za-z0-9_.-]*(:[A-Za-z0-9_][A-Za-z0-9_.-]*)?)?$/,
       'USER or USER:GROUP',
     ),
-    'The owner of the file, by name or number. If not set: the owner of the existing file, or else the user that runs pgcm.',
+    'The owner of the file, by name or number. By default, an existing file keeps its owner, and a new file belongs to the user that runs pgcm.',
     { value: '' },
   ),
   mode: field(
     octal(),
-    'The permissions of the file, as a quoted octal number. If not set: the permissions of the existing file, or else 0640.',
+    'The permissions of the file, as a quoted octal number. By default, an existing file keeps its permissions, and a new file gets 0640.',
     { value: undefined },
   ),
   check: field(
     command('needed'),
-    'A program with its arguments that checks the new file before it is used. {file} is the path of the new file. The exit ' +
-      'status 0 means that the file is correct. Otherwise the old file stays. pgcm runs the program without a shell.',
+    'A command that validates the new file before it is installed, written as ["program", "argument"]. {file} stands for the path of the new file. Exit ' +
+      'status 0 means that the file is valid. Otherwise pgcm keeps the old file. pgcm runs the program without a shell.',
     { value: [] },
   ),
   reload: field(
     command('optional'),
-    'A command that makes the other program read the new file, as a list of the program and its arguments. The command ' +
-      'must end by itself. pgcm repeats the command until it succeeds.',
+    'A command that reloads the program that uses the file, such as HAProxy. Write it as ["program", "argument"]. The command ' +
+      'must exit when it is done. pgcm retries it until it succeeds.',
     { value: [] },
   ),
   timeout: field(
     duration(),
-    'How long each of the commands check and reload may take. After this time, pgcm kills the command and tries again ' +
+    'The timeout for the "check" command and for the "reload" command. After this time, pgcm kills the command and tries again ' +
       'later. Until then, the program that uses this file does not send its clients to the new primary. Other clients are ' +
       'not affected.',
     { value: 10_000 },

@@ -3,18 +3,20 @@ import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
 
 /**
- * A condition for one or more options. pgcm skips the check if the command lacks one of these options, or if one of the
- * values is invalid.
+ * A consistency check on one or more options. It runs only if the current command supports all of them, and each value
+ * is valid on its own.
  */
 interface Relation {
   readonly between: readonly OptionName[];
-  /** If true, `pgcm show-config` skips this check. So it works even if a password is missing, for example. */
+  /**
+   * If true, `pgcm show-config` skips this check. For example, that command must work even if a password is missing.
+   */
   readonly onlyToRun?: boolean;
   /** @returns the problem, if there is one */
   check(config: Config): string | undefined;
 }
 
-/** If `given` is set, at least one of the options `others` must be set, too. */
+/** If the first option is set, at least one of the other options must be set, too. */
 const needs = (given: OptionName, ...others: readonly OptionName[]): Relation => ({
   between: [given, ...others],
   check: (config) =>
@@ -38,15 +40,15 @@ const protections = `
 const tls = ['etcd-tls-ca', 'etcd-tls-cert', 'etcd-tls-key'] as const;
 
 /**
- * If one of these conditions is not met, pgcm does not start. These conditions are only about clear mistakes. For
- * unusual settings, see `oddities`.
+ * pgcm refuses to start if any of these checks fails. They cover only clear mistakes. For settings that are merely
+ * unusual, see `oddities`.
  */
 export const relations: readonly Relation[] = [
   {
     between: ['pause-expiry', 'allow-endless-pause'],
     check: (config) =>
       config['pause-expiry'] === 0 && !config['allow-endless-pause']
-        ? 'pause-expiry is 0: if the failover command dies, clients wait forever. Set a time, or set allow-endless-pause'
+        ? 'pause-expiry is 0: if the failover command dies, clients wait forever. Set a duration above 0, or set allow-endless-pause'
         : undefined,
   },
   {
@@ -83,7 +85,7 @@ export const relations: readonly Relation[] = [
     check: (config) => {
       const plain = config['etcd-endpoints'].filter((endpoint) => !/^https:/i.test(endpoint));
       return tls.some((name) => config[name] !== '') && plain.length > 0
-        ? `etcd-tls-* is set, but has no effect for ${plain.join(', ')}: write https://`
+        ? `etcd-tls-* is set, but has no effect for ${plain.join(', ')}: use https://`
         : undefined;
     },
   },
@@ -112,7 +114,7 @@ export const relations: readonly Relation[] = [
       if (verifies === (config['postgres-tls-ca'] !== '')) return undefined;
       return verifies
         ? `postgres-tls is ${mode}, which needs postgres-tls-ca`
-        : `postgres-tls-ca has no effect with postgres-tls = ${mode}: write verify-full or verify-ca`;
+        : `postgres-tls-ca has no effect with postgres-tls = ${mode}: use verify-full or verify-ca`;
     },
   },
   needs('etcd-tls-cert', 'etcd-tls-key'),
@@ -130,7 +132,7 @@ export const relations: readonly Relation[] = [
       const plain = config['patroni-urls'].filter((url) => !/^https:/i.test(url));
       const isSet = config['patroni-tls-ca'] !== '' || config['patroni-tls-cert'] !== '';
       return isSet && plain.length > 0
-        ? `patroni-tls-* is set, but has no effect for ${plain.join(', ')}: write https://`
+        ? `patroni-tls-* is set, but has no effect for ${plain.join(', ')}: use https://`
         : undefined;
     },
   },
@@ -166,7 +168,7 @@ export const relations: readonly Relation[] = [
     check: (config) =>
       config['api-tls-ca'] !== '' && config['api-operators'].length === 0
         ? 'api-operators is empty, so nobody may run a failover. List the hosts that run pgcm failover or cleanup, each ' +
-          'by the name in its certificate: api-operators = ["dba01"]. Or allow every certificate of api-tls-ca: ' +
+          'by the name in its certificate: api-operators = ["dba01"]. Or allow every certificate signed by api-tls-ca: ' +
           'api-operators = ["*"]'
         : undefined,
   },
@@ -214,7 +216,7 @@ export const oddities: readonly Relation[] = [
       const expiry = config['pause-expiry'];
       return expiry !== 0 && promote > expiry
         ? `promote-timeout (${formatDuration(promote)}) is longer than pause-expiry (${formatDuration(expiry)}): ` +
-            'clients continue and get errors before the failover gives up'
+            'the pause could expire during a slow promotion, and clients would get errors'
         : undefined;
     },
   },
@@ -236,7 +238,8 @@ export interface PgbouncerSocket {
 /**
  * The PgBouncers of this machine. pgbouncer-socket-dir and pgbouncer-port are paired by position. If a list has only
  * one value, this value applies to all PgBouncers.
- * @returns undefined if the numbers of folders and ports do not match. A loaded configuration never has this problem.
+ * @returns undefined if the numbers of folders and ports do not match. Validation rejects such a configuration at
+ * startup.
  */
 export function pgbouncerSockets(
   config: Pick<Config, 'pgbouncer-socket-dir' | 'pgbouncer-port'>,

@@ -20,7 +20,10 @@ export type Origin = (typeof origins)[number];
 export interface Candidate {
   readonly name: OptionName;
   readonly origin: Origin;
-  /** For messages: `--etcd-timeout`, `PGCM_ETCD_TIMEOUT`, `/etc/pgcm.toml:3: etcd-timeout`. */
+  /**
+   * Where the value was set, as shown in messages. Examples: `--etcd-timeout`, `PGCM_ETCD_TIMEOUT`, `/etc/pgcm.toml:3:
+   * etcd-timeout`.
+   */
   readonly where: string;
   readonly reading: Reading<unknown>;
 }
@@ -78,8 +81,7 @@ export function fromEnvironment(env: Environment): Source {
     const meant = nearOption(unknown);
     // Other programs set PGCM_ variables, too. For example, container platforms set PGCM_PORT for a service called
     // pgcm. So an unknown variable only causes a warning. But a variable that resembles the name of an option is
-    // probably a typing error. pgcm refuses such a variable like an unknown flag. Otherwise pgcm would start without a
-    // setting that the administrator wanted.
+    // probably a typo, and causes an error. Otherwise pgcm would start without a setting that the administrator wanted.
     if (meant === undefined)
       warnings.push(`${unknown}: pgcm has no such option; this variable has no effect`);
     else problems.push(`${unknown}: pgcm has no such option${didYouMean(variableName(meant))}`);
@@ -98,8 +100,8 @@ export function fromFile(file: TomlFile): Source {
       const hint = commandOrTable(key, value) ?? didYouMean(suggest(key, optionNames));
       problems.push(`${where}: no such option${hint}`);
     } else if (key === 'config-file') {
-      // Allow an empty value and the name of this file. pgsql-cluster-manager prints one of these two values in its
-      // show-config output.
+      // Allow `config-file` to be empty or to point to the file being read. The output of `pgsql-cluster-manager
+      // show-config` contains such a line, and should work as a configuration file.
       if (value !== '' && value !== path)
         problems.push(`${where}: a configuration file cannot name another configuration file`);
     } else {

@@ -1,4 +1,4 @@
-/** The known name that is most similar to an unknown name. Undefined if no known name is similar enough. */
+/** Returns the known name that is closest to `unknown`, or undefined if none is close enough. */
 export function suggest(unknown: string, known: readonly string[]): string | undefined {
   const wanted = unknown.toLowerCase().replaceAll('_', '-');
   const limit = Math.max(1, Math.floor(wanted.length / 4));
@@ -9,7 +9,7 @@ export function suggest(unknown: string, known: readonly string[]): string | und
   return near[0]?.name;
 }
 
-/** Returns a hint such as `, did you mean etcd-timeout?`. Returns an empty text if there is no suggestion. */
+/** Returns a hint such as `, did you mean etcd-timeout?`. Returns an empty string if there is no suggestion. */
 export function didYouMean(suggestion: string | undefined): string {
   return suggestion === undefined ? '' : `, did you mean ${suggestion}?`;
 }

@@ -27,7 +27,7 @@ export function isLoopback(hostPort: string): boolean {
 
 /**
  * Whether a connection from `address` comes from the host with the address `expected`. All loopback addresses count as
- * the same host. If a test cluster runs on one host, the kernel may use any of them as the source address.
+ * the same host, because in a single-host test cluster the kernel may pick any of them as the source address.
  */
 export function isSameHost(address: string | undefined, expected: string): boolean {
   const isLocal = (one: string | undefined): boolean => one?.startsWith('127.') === true || one === '::1';
@@ -40,7 +40,7 @@ export function isSameHost(address: string | undefined, expected: string): boole
  */
 export function quote(text: string, max = 60): string {
   const shown = text.length > max ? `${text.slice(0, max)}... (${text.length} characters)` : text;
-  // JSON does not escape DEL and the C1 control characters, but some terminals obey them.
+  // JSON does not escape DEL and the C1 control characters, but some terminals interpret them.
   return JSON.stringify(shown).replace(
     /[\u007f-\u009f]/g,
     (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`,
@@ -58,8 +58,7 @@ function refusal(text: string): string | undefined {
   if (canonical === '::') return 'it is the unspecified address';
   if (canonical.startsWith('ff')) return 'it is a multicast address';
   if (/^fe[89ab]/.test(canonical)) return 'it is a link-local address, which needs the name of an interface';
-  if (canonical.startsWith('::ffff:'))
-    return 'it is an IPv4 address in the form of IPv6: write the IPv4 address';
+  if (canonical.startsWith('::ffff:')) return 'it is an IPv4-mapped IPv6 address: use the plain IPv4 address';
   return undefined;
 }
 

@@ -16,13 +16,13 @@ export interface Leads {
 export interface WrittenConfig {
   readonly outcome: 'written' | 'unchanged';
   readonly leads: Leads;
-  /** Set if the template is invalid now, and says why. In that case, pgcm has used the last valid template. */
+  /** Why the current template is invalid, or undefined if it is valid. pgcm falls back to the last valid template. */
   readonly staleTemplate: string | undefined;
 }
 
 /** The configuration file of PgBouncer, created from a template. */
 export interface BouncerConfig {
-  /** The file, for messages. */
+  /** The file name to show in messages. */
   readonly name: string;
 
   /**
@@ -32,7 +32,7 @@ export interface BouncerConfig {
    */
   readonly follows: PauseScope;
 
-  /** Whether `write` would change nothing. Does not read the disk. */
+  /** Whether the file is already up to date for `view`. Does not read from disk. */
   isCurrent(view: RouteView): boolean;
 
   /**

@@ -9,7 +9,7 @@ export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
 
 export type PoolMode = 'session' | 'transaction' | 'statement';
 
-/** The databases to pause. `all` includes databases that PgBouncer creates from `*` later. */
+/** The databases to pause. `all` includes databases that PgBouncer creates later from the wildcard entry `*`. */
 export type PauseScope = 'all' | readonly string[];
 
 /** One entry of PgBouncer's SHOW DATABASES. The entry `pgbouncer`, which is the admin console itself, is left out. */
@@ -20,7 +20,7 @@ export interface BouncerDatabase {
   readonly port: number;
   /** Only true after a PAUSE of this single database. PgBouncer does not show a PAUSE of all databases. */
   readonly paused: boolean;
-  /** Undefined: the global setting pool_mode applies. */
+  /** If undefined, the global pool_mode applies. */
   readonly poolMode?: PoolMode | undefined;
 }
 
@@ -31,7 +31,7 @@ export interface BouncerPool {
   readonly clientsWaiting: number;
   /** The number of connections to PostgreSQL that have completed their login. */
   readonly servers: number;
-  /** The wait of the client that has been waiting longest. */
+  /** How long the oldest waiting client has been waiting (maxwait). */
   readonly longestWait: Milliseconds;
   readonly poolMode: PoolMode | undefined;
 }
@@ -44,7 +44,7 @@ export interface BouncerPool {
  * `aborted`.
  */
 export interface Bouncer {
-  /** The socket, for messages: `/var/run/postgresql/.s.PGSQL.6432`. */
+  /** The socket path, which identifies this PgBouncer in messages. Example: `/var/run/postgresql/.s.PGSQL.6432`. */
   readonly name: string;
 
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
@@ -53,8 +53,8 @@ export interface Bouncer {
 
   /**
    * PAUSE. Returns when all open transactions have ended and new statements wait. Succeeds if PgBouncer is already
-   * paused, or if a database does not exist. If the signal or a timeout ends the wait early, the pause is cancelled
-   * before this call throws. Otherwise PgBouncer would stay paused.
+   * paused, or if a database does not exist. If the call is aborted or times out, it cancels the pause before it
+   * throws, so that PgBouncer does not stay paused.
    */
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
 

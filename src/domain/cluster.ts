@@ -18,13 +18,13 @@ export interface Member {
   readonly name: string;
   readonly role: Role;
   readonly syncState: SyncState;
-  /** The cluster manager reaches the member. */
+  /** Whether the cluster manager can reach the member. */
   readonly online: boolean;
-  /** The cluster manager has not fenced this failed member yet, so PostgreSQL may still run there. */
+  /** True if the member has failed but has not been fenced yet, so PostgreSQL may still be running there. */
   readonly unclean: boolean;
-  /** Bytes of WAL that a standby has not received yet. Undefined: the cluster manager does not know the number. */
+  /** Bytes of WAL that a standby has not received yet. Undefined if the cluster manager does not report it. */
   readonly lag?: number | undefined;
-  /** Why the cluster manager never promotes this member. Undefined: this member can be promoted. */
+  /** Why the cluster manager never promotes this member. Undefined if it can be promoted. */
   readonly barred?: string | undefined;
 }
 
@@ -39,7 +39,7 @@ export interface Topology {
   readonly primary: PrimaryFinding;
   readonly members: readonly Member[];
   /**
-   * Identifies the data of the primary. If the cluster manager does not report these two values, `pgcm supervise` reads
+   * The primary's system identifier and timeline. If the cluster manager does not report them, `pgcm supervise` reads
    * them from the local PostgreSQL.
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
@@ -80,9 +80,9 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. If a cluster manager has to be polled, these hints set the rate. pgcm polls often
- * while clients wait. It polls rarely during a promotion, because polls take CPU time. Other cluster managers can
- * ignore the hints.
+ * What pgcm expects to happen next. A ClusterManager that polls uses these hints to set its polling rate; others can
+ * ignore them. Polls cost CPU time, so the rate may drop during a promotion. The rate is high when clients are waiting
+ * for the result.
  */
 export type ClusterHint =
   /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
@@ -93,20 +93,20 @@ export type ClusterHint =
   | 'clients-wait'
   /** The change is published in etcd, so fast polling is no longer needed. */
   | 'published'
-  /** A view could not be published. The next attempt needs a new view. */
+  /** Publishing a ClusterView to etcd failed. The next attempt needs a new view. */
   | 'publishing-failed'
   /** The newest view is outdated, but no client waits for a new one. */
   | 'outdated';
 
 /**
- * The program that decides which member is the primary. An implementation is a folder in src/cluster/ and a line in
- * src/cluster/registry.ts. Only that folder knows the cluster manager's tools and terms.
+ * The program that decides which member is the primary. Each implementation has its own folder in src/cluster/ and is
+ * registered in src/cluster/registry.ts. Only that folder knows the cluster manager's tools and terms.
  */
 export interface ClusterManager {
-  /** The name of the cluster manager in the answers to health checks. */
+  /** The cluster manager's name, as shown in health check responses. */
   readonly name: string;
 
-  /** While the cluster manager works, `follow` reports at least this often. */
+  /** The longest interval between two reports from `follow()` while the cluster manager is healthy. */
   readonly maxSilence: Milliseconds;
 
   /** The name of the member on this host. If this host is not a member, returns a name that no member has. */
@@ -116,8 +116,8 @@ export interface ClusterManager {
   look(signal: AbortSignal): Promise<ClusterView>;
 
   /**
-   * Reports each view and each failure to get one, until the signal is aborted. The view is also repeated while nothing
-   * changes, because pgcm does not rely on an old view.
+   * Reports each view and each failure to get one, until the signal is aborted. Keeps reporting even if nothing
+   * changes, because pgcm trusts only recent views.
    */
   follow(onAttempt: (attempt: ViewAttempt) => void, signal: AbortSignal): Promise<void>;
 
@@ -129,14 +129,14 @@ export interface ClusterManager {
   /**
    * Requests that `member` becomes the primary. Returns when the request is accepted, not when the move is done. The
    * cluster manager stores the request, so this process does not have to remember it. If nobody withdraws the request,
-   * it ends by itself. It is safe to repeat the request, even from another host.
+   * it expires. It is safe to retry the request, even from another host.
    */
   switchover(member: string, id: string, signal: AbortSignal): Promise<void>;
 
   /**
-   * Withdraws the request of this switchover. Without an id, withdraws the requests of all switchovers. Requests of
-   * administrators are not touched. Returns when the cluster manager will no longer stop the primary because of the
-   * request.
+   * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
+   * that an administrator made by hand are left alone. Returns once the request can no longer cause the primary to be
+   * stopped.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
@@ -156,7 +156,7 @@ export interface ClusterManager {
   /** The data directory on this host, or undefined if the cluster manager does not know it. */
   dataDirectory(signal: AbortSignal): Promise<string | undefined>;
 
-  /** Set if the members are on other hosts. Undefined: `pgcm supervise` runs on the host of each PostgreSQL. */
+  /** Set if the members are on other hosts. Undefined if `pgcm supervise` runs on every database host. */
   readonly remote?: RemoteMembers | undefined;
 
   /** Set if this cluster manager is a part of pgcm. */
@@ -171,13 +171,13 @@ export interface BuiltInManager {
   /** Calls the listener each time this manager has promoted PostgreSQL. Clients are waiting at that moment. */
   onPromotion(listener: () => void): void;
 
-  /** A record in etcd lists who may be promoted. Returns the newest version that any reachable member has seen. */
+  /** Returns the newest version of the entitlement record that any reachable member has seen. */
   readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
 }
 
 /**
- * The members on other hosts. These hosts do not need `pgcm supervise`, because each `pgcm supervise` handles requests
- * for all members.
+ * Access to members on other hosts. In this setup, `pgcm supervise` does not have to run on the database hosts: any
+ * instance of it can handle requests for any member.
  */
 export interface RemoteMembers {
   /** The members that are known now. */
@@ -190,7 +190,7 @@ export interface RemoteMembers {
   on(member: string): ClusterManager;
 
   /**
-   * Returns the current state of this member, never an earlier answer. Fast enough to be called many times a second.
+   * Returns the current state of this member, never a cached one. Fast enough to be called many times a second.
    * @throws PgcmError like `look`
    */
   probe(member: string, signal: AbortSignal): Promise<Probe>;

@@ -6,7 +6,7 @@ export interface UriOptions {
   /** For the role `replica`: whether clients may use the primary while no standby answers. */
   readonly fallback: ReplicaFallback;
   readonly port: number;
-  /** Empty: the default of libpq. */
+  /** If this is empty, libpq uses its default user. */
   readonly user: string;
   readonly database: string;
 }
@@ -45,7 +45,7 @@ function inBrackets(address: Address): string {
   return address.includes(':') ? `[${address}]` : address;
 }
 
-/** Encodes every special character as a percent sign and two digits. libpq understands no other encoding. */
+/** Percent-encodes every special character. libpq understands no other encoding. */
 function encode(text: string): string {
   return encodeURIComponent(text).replace(
     /[!'()*]/g,

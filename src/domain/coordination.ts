@@ -6,7 +6,7 @@ import type { Address } from './address.js';
  */
 export interface ListedMember {
   readonly name: string;
-  /** A random text that identifies the host, even if another host has the same member-name. */
+  /** A random ID that identifies the host, even if another host has the same member-name. */
   readonly host: string;
   /** Where clients and other members reach PostgreSQL. */
   readonly address: Address;
@@ -15,30 +15,30 @@ export interface ListedMember {
   readonly api: string;
 }
 
-/** What pgcm on a member says about its PostgreSQL. The report disappears some seconds after pgcm has ended. */
+/** The PostgreSQL status that a member publishes in etcd. It expires a few seconds after `pgcm supervise` exits. */
 export interface MemberReport {
   readonly name: string;
-  /** For people and for `pgcm status`: standby, primary, stopped, ... */
+  /** The state as shown by `pgcm status`: standby, primary, stopped, ... */
   readonly state: string;
-  /** The timeline that this member writes as a primary. 0: this member is not a primary, or its disk hangs. */
+  /** The timeline on which this member is the primary. It is 0 if the member is not a primary, or if its disk hangs. */
   readonly primaryOf: number;
   /** Whether this member is a standby that receives WAL. */
   readonly streams: boolean;
   /**
-   * A record in etcd lists who may be promoted. This field holds the timeline from the newest record that this member
-   * has seen. If the current record has a higher timeline, this report is older than the last promotion.
+   * The timeline in the newest entitlement record that this member has seen. If the current record has a higher
+   * timeline, this report is older than the last promotion.
    */
   readonly record: number;
-  /** How much WAL this standby had when it last lost contact with the primary. 0: not known. */
+  /** This standby's WAL position when it last lost contact with the primary, or 0 if unknown. */
   readonly position: bigint;
   /**
    * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
-   * is the sequence number of the last such liveness check. 0: none.
+   * is the sequence number of the last such liveness check, or 0 if there has been none.
    */
   readonly asks: number;
   /**
-   * The number of the last liveness check (see `asks`) that this primary has answered. 0: none, or this member is not a
-   * primary.
+   * The number of the last liveness check (see `asks`) that this primary has answered. It is 0 before the first answer,
+   * and on members that are not the primary.
    */
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
@@ -76,7 +76,7 @@ export interface CoordinationStore {
   /** Removes a member from the list. @returns whether the member was on the list */
   unlist(name: string, signal: AbortSignal): Promise<boolean>;
 
-  /** Asks the member `move.to` to become the primary. It is safe to repeat this call. */
+  /** Asks the member `move.to` to become the primary. This call is idempotent. */
   requestMove(move: MoveRequest, signal: AbortSignal): Promise<void>;
 
   /**

@@ -6,7 +6,7 @@ export interface Situation {
   /** The primary's own name. */
   readonly self: string;
   readonly record: Entitlement;
-  /** The present value of synchronous_standby_names. */
+  /** The current value of synchronous_standby_names. */
   readonly names: string;
   /** The entitled standbys that are streaming. */
   readonly there: ReadonlySet<string>;
@@ -14,7 +14,7 @@ export interface Situation {
   readonly candidates: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;
-  /** What happens while no standby is entitled. True: commits wait. False: the primary continues alone. */
+  /** If true, commits block while no standby is entitled. If false, the primary commits without a standby. */
   readonly strict: boolean;
 }
 
@@ -28,7 +28,7 @@ export interface Situation {
  *             then the setting
  *     settle  the setting does not match the record: write the record again, then the setting
  *
- * `standbys` are the standbys that should be entitled.
+ * The `standbys` field lists the standbys that will be entitled after the change.
  */
 export interface Plan {
   readonly kind: 'keep' | 'shrink' | 'grow' | 'settle';

@@ -15,7 +15,7 @@ export interface Entitlement {
   /** The last member that completed a promotion, and its timeline. */
   readonly primary: string;
   readonly timeline: number;
-  /** The member that is being promoted, and its new timeline. Undefined: no member is being promoted. */
+  /** The member that is being promoted, and its new timeline. This is undefined unless a promotion is in progress. */
   readonly claim: Claim | undefined;
   /** The entitled members including the primary, each with the WAL position at which it was added. */
   readonly entitled: ReadonlyMap<string, bigint>;
@@ -39,8 +39,8 @@ export const CLAIM_VALID: Milliseconds = 2_000;
 export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
- * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in agent-state-dir. In the
- * data directory, pg_basebackup or pg_rewind would overwrite them.
+ * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in agent-state-dir rather
+ * than in the data directory, where pg_basebackup or pg_rewind would overwrite them.
  */
 export interface SeenRecord {
   readonly system: string;
@@ -67,7 +67,7 @@ export function whyOlder(
   );
 }
 
-/** The record in etcd. While it is invalid, no member may be promoted or added to it. */
+/** The result of reading the record from etcd. Without a valid record, no member may be promoted or become entitled. */
 export type EntitlementReading =
   | { readonly kind: 'record'; readonly record: Entitlement; readonly revision: Revision }
   | { readonly kind: 'missing'; readonly revision: Revision }
@@ -82,8 +82,8 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 
 /**
  * The result of a write. `in-doubt`: etcd may have applied the write, or may still apply it later. So a read that does
- * not show the write proves nothing. The next successful write changes the revision. After that, etcd would refuse the
- * delayed write.
+ * not show the write proves nothing. Once another write has changed the revision of the record, the delayed write can
+ * no longer be applied.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -98,7 +98,7 @@ export interface EntitlementStore {
   follow(onReading: (reading: EntitlementReading) => void, signal: AbortSignal): Promise<void>;
 
   /**
-   * Writes the record if it still has the expected revision (0n: there is no record).
+   * Writes the record if it still has the expected revision. Pass 0n if no record is expected to exist.
    * @param request the id of a request to move the primary. If that request was withdrawn, the write is refused.
    * @throws PgcmError `unavailable`, `aborted`: the write was not applied, and will not be applied later
    */
@@ -110,15 +110,14 @@ export interface EntitlementStore {
   ): Promise<EntitlementOutcome>;
 
   /**
-   * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the published
-   * topology (the state of all members), which may describe data that the new primary lacks.
+   * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the topology (the
+   * state of all members) from etcd, because it may refer to data that the new primary lacks.
    */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }
 
 /**
- * Returns the next version of the record, with the same primary and this list of entitled members. The record has no
- * claim, because no member is being promoted.
+ * Returns the next version of the record, with the same primary and this list of entitled members. Clears `claim`.
  */
 export function entitling(record: Entitlement, entitled: ReadonlyMap<string, bigint>): Entitlement {
   return { ...record, counter: record.counter + 1, claim: undefined, entitled };

@@ -24,12 +24,12 @@ export type ErrorCode =
   | 'port-in-use'
   | 'unauthenticated' // the caller has no valid token or certificate
   | 'forbidden' // the caller is not allowed to do this
-  | 'unsupported' // the other side is an older program without this function
+  | 'unsupported' // the other program is too old to support this feature
   | 'internal';
 
 export interface ErrorOptions {
   readonly cause?: unknown;
-  /** Whether another attempt may succeed without a change by the administrator. */
+  /** Whether a retry might succeed without manual intervention. */
   readonly retryable?: boolean;
 }
 
@@ -52,7 +52,7 @@ export class PgcmError extends Error {
 export function describeError(error: unknown): string {
   const parts: string[] = [];
   let current: unknown = error;
-  // The depth is limited, because a cause could point back to its error.
+  // The depth is limited, because the chain of causes could be circular.
   for (let depth = 0; depth < 5 && current !== undefined && current !== null; depth += 1) {
     const text = current instanceof Error ? errorText(current) : printable(current);
     if (text !== '' && !parts.some((part) => part.includes(text))) parts.push(text);

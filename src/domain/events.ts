@@ -1,7 +1,7 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. Some names
- * below contain the name of a cluster manager. `managerLog` replaces that part with the cluster manager in use, as in
- * `native.error`.
+ * The names of all events in the log. They must not change, because administrators filter logs by them. One part of
+ * some names is a placeholder, which `managerLog` replaces with the cluster manager in use. For example, a native
+ * cluster logs `clusterManagerError` as `native.error`.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

@@ -9,7 +9,7 @@ export const yes = (text: string): HealthAnswer => ({ ok: true, text });
 export const no = (text: string): HealthAnswer => ({ ok: false, text });
 
 /**
- * The maximum age of the information that a health check uses, in ms. This limit does not apply to the published
- * address of the primary (see NodeAnswers), or to the proxy's `ready` check.
+ * Health checks answer from cached state, and fail if it is older than this, in ms. There are two exceptions: the
+ * cached address of the primary never expires (see NodeAnswers), and the proxy's `/readyz` has its own limit.
  */
 export const OLDEST_HEARD = 2_000;

@@ -3,8 +3,8 @@ import type { Milliseconds } from './time.js';
 /**
  * Whether a proxy makes clients wait because the primary is lost.
  *
- *     none   as far as is known, the primary accepts writes
- *     held   the primary does not accept writes, and clients wait for this primary or a new one
+ *     none   as far as the proxy knows, the primary accepts writes
+ *     held   the primary does not accept writes, and clients wait until it recovers or is replaced
  *     over   clients have waited as long as the option hold-timeout allows, and now get errors from PgBouncer
  */
 export type HoldState =

@@ -14,11 +14,11 @@ export interface WalSender {
   /** streaming, catchup, startup, backup, stopping */
   readonly state: string;
   readonly syncState: 'sync' | 'quorum' | 'potential' | 'async';
-  /** Bytes of WAL that the standby has not flushed yet. Undefined: the standby has not reported this yet. */
+  /** Bytes of WAL that the standby has not flushed yet. Undefined until the standby reports its position. */
   readonly lag: number | undefined;
   /**
-   * Why the connection seems to be dead. Undefined: nothing shows that the connection is dead. Even a fast
-   * shutdown of PostgreSQL waits for a dead connection.
+   * Why the replication connection seems dead, or undefined if it seems alive. A dead connection delays the shutdown of
+   * PostgreSQL, even in fast mode.
    */
   readonly stale: string | undefined;
 }
@@ -44,7 +44,7 @@ export interface PostgresInspection {
   readonly systemIdentifier: string;
   readonly inRecovery: boolean;
   readonly timeline: number;
-  /** This is a standby, and its WAL receiver is streaming. */
+  /** Whether this is a standby whose WAL receiver is streaming. */
   readonly receiving: boolean;
   readonly senders: readonly WalSender[];
   /** The oldest first. */
@@ -54,7 +54,7 @@ export interface PostgresInspection {
    * its CHECKPOINT.
    */
   readonly withoutRole?: string | undefined;
-  /** About how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */
+  /** Roughly how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */
   readonly writtenLately?: number | undefined;
 }
 
@@ -69,25 +69,28 @@ export interface Obstacle {
   readonly text: string;
   /** Which command to run, or what to wait for. */
   readonly wayOut: string;
-  /** How serious the obstacle is (see Finding.weight). Undefined: the obstacle forbids a switchover. */
+  /** How serious the obstacle is (see Finding.weight). An obstacle without a weight always blocks a switchover. */
   readonly weight?: 'overridable' | 'notice' | undefined;
 }
 
 export interface ManagerInspection {
   readonly topology: Topology;
   readonly obstacles: readonly Obstacle[];
-  /** The ids of the switchovers whose request is still in the cluster manager. See ClusterManager.leftovers. */
+  /**
+   * The ids of switchovers that still have a request to move the primary stored in the cluster manager. See
+   * ClusterManager.leftovers.
+   */
   readonly moves: readonly string[];
 }
 
 /** The properties of a PgBouncer that matter for a pause. */
 export interface BouncerInspection {
   readonly name: string;
-  /** Why the console of this PgBouncer did not answer. Empty: the console answered. */
+  /** Why PgBouncer's admin console did not answer. Empty if it answered. */
   readonly error: string;
   /** The databases that point to the primary and use session pooling. A PAUSE waits until their clients disconnect. */
   readonly sessionPooled: readonly string[];
-  /** query_wait_timeout. 0: no limit. Undefined: not known. */
+  /** PgBouncer's query_wait_timeout (0 means no limit), or undefined if it is unknown. */
   readonly queryWaitTimeout: Milliseconds | undefined;
 }
 
@@ -95,8 +98,8 @@ export interface NodeInspection {
   /** The name of the node in the cluster manager. */
   readonly node: string;
   /**
-   * `pgcm supervise` on this node handles requests for these members on other hosts. Undefined: it handles only
-   * requests for its own host.
+   * The members on other hosts that this `pgcm supervise` is responsible for. Undefined if it is responsible only for
+   * its own host.
    */
   readonly members?: readonly string[] | undefined;
   /** The id of the `pgcm proxy` on this node. Empty if no proxy answers. */

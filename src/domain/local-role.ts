@@ -19,9 +19,9 @@ export type LocalRole =
       /** How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. */
       readonly clockAhead: Milliseconds;
     }
-  /** PostgreSQL accepts no connections yet, because it replays WAL. */
+  /** PostgreSQL accepts no connections yet, because it is still replaying WAL. */
   | { readonly kind: 'starting' }
-  /** PostgreSQL does not answer, or returns any error except "starting up". */
+  /** PostgreSQL does not answer, or returns an error other than "starting up". */
   | { readonly kind: 'silent'; readonly error: unknown };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */

@@ -16,7 +16,7 @@ export interface Log {
 
 const [NAMED_MANAGER = ''] = events.clusterManagerError.split('.');
 
-/** A log that puts the name of the cluster manager into the names of events, as in `clients.NAME.migrate`. */
+/** Wraps `log`, so that event names such as `clients.<manager>.migrate` name the cluster manager in use. */
 export function managerLog(log: Log, manager: () => string | undefined): Log {
   const named = (event: EventName): EventName =>
     event

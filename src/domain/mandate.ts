@@ -7,7 +7,7 @@ import type { Revision } from './route.js';
  * could disturb the next switchover.
  */
 export interface Mandate {
-  /** The id of the switchover, a UUID. pgcm may also use this id in names that it creates in the cluster manager. */
+  /** The id of the switchover, a UUID. pgcm may also use it to name objects in the cluster manager. */
   readonly switchover: string;
   /** The etcd revision at which the lock's key was created. */
   readonly lockRevision: Revision;
@@ -16,8 +16,8 @@ export interface Mandate {
 }
 
 /**
- * The sender of a request. `unnamed-run`: a failover of pgsql-cluster-manager (the predecessor of pgcm), which holds
- * the lock but sends no mandate. Undefined: anybody else.
+ * The sender of a request. `unnamed-run` stands for the failover command of pgsql-cluster-manager (the predecessor of
+ * pgcm), which holds the lock but sends no mandate. `undefined` stands for any other sender without a mandate.
  */
 export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 
@@ -26,7 +26,8 @@ export interface MandateCheck {
   /**
    * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if a failover of
    * pgsql-cluster-manager holds the lock. Accepts any other sender if no switchover of pgcm holds the lock.
-   * @throws PgcmError `lock-lost` with the host of the present holder, `unavailable`, `timed-out`
+   * @throws PgcmError `lock-lost` if the request is refused (the message names the lock holder's host), or
+   * `unavailable` or `timed-out` if etcd does not answer
    */
   verify(whom: OnBehalfOf, signal: AbortSignal): Promise<void>;
 }

@@ -1,11 +1,11 @@
-/** The present value of a metric. */
+/** The current value of a metric. */
 export interface Sample {
   readonly value: number;
   readonly labels?: Readonly<Record<string, string>>;
 }
 
 /**
- * A metric, declared next to the code that it measures. `read` is called each time somebody requests the metrics.
+ * A metric, declared next to the code that it measures. `read` is called on every Prometheus scrape.
  */
 export interface Metric {
   /** Begins with `pgcm_`. If the value has a unit, the name contains this unit, for example `seconds`. */
@@ -19,7 +19,7 @@ export interface Metric {
 
 type Value = number | boolean | undefined;
 
-/** A gauge without labels. A boolean is 1 or 0. */
+/** A gauge without labels. Booleans are exported as 1 or 0. */
 export function gauge(name: string, help: string, read: () => Value): Metric {
   return { name, type: 'gauge', help, labels: [], read: () => samplesOf(read()) };
 }

@@ -31,7 +31,7 @@ export interface Probe {
 export interface PauseOrder {
   /** How long to wait for open transactions. */
   readonly timeout: Milliseconds;
-  /** After this time, the pause ends automatically. `never`: the pause lasts as long as the node allows. */
+  /** After this time, the pause ends automatically. With `never`, only the node's own limit on pauses applies. */
   readonly expiry: Milliseconds | 'never';
 }
 
@@ -55,7 +55,7 @@ export interface RejoinOrder {
 }
 
 export type RejoinOutcome =
-  /** The old primary is a standby now, and receives WAL. `already`: it was a standby before the request. */
+  /** The old primary is a standby now, and receives WAL. `already` is true if it was a standby before the request. */
   | { readonly kind: 'streaming'; readonly already: boolean }
   /** The old primary did not become a standby: its data may have diverged, or it still runs as a primary. */
   | { readonly kind: 'refused'; readonly why: string; readonly commands: readonly string[] };
@@ -64,12 +64,12 @@ export type RejoinOutcome =
 export interface NodeService {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
-  /** A record in etcd lists who may be promoted. Returns the newest version that this node has ever seen. */
+  /** Returns the newest version of the entitlement record that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
-   * Lets the clients continue. With a target, first waits until PgBouncer points to that address. Fails with `refused`
-   * if this takes longer than `timeout`.
+   * Lets the clients continue. If `target` is given, first waits until PgBouncer points to that address. Fails with
+   * `refused` if this takes longer than `timeout`.
    */
   resume(
     target: Address | undefined,
@@ -82,7 +82,9 @@ export interface NodeService {
    * commit.
    */
   migrate(member: string | undefined, mandate: Mandate | undefined, signal: AbortSignal): Promise<Located>;
-  /** Cancels one switchover's request to move the primary. Without `mandate`, cancels all such requests of pgcm. */
+  /**
+   * Cancels one switchover's request to move the primary. Without `mandate`, cancels the requests of all switchovers.
+   */
   unmigrate(mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /** @param wait if PostgreSQL is in recovery, wait this long for its promotion */
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;
@@ -90,7 +92,7 @@ export interface NodeService {
   checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void>;
   /** Terminates backends with long transactions. */
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;
-  /** Makes this old primary a standby, or waits until the cluster manager has done this. */
+  /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /** The same API for a member on another host. Missing if `pgcm supervise` handles requests only for its own host. */
   on?(member: string): Partial<NodeService>;
@@ -106,8 +108,8 @@ export interface NodeApi {
   /** When the certificate of this API expires. Undefined without TLS, or before the first answer. */
   readonly certificateExpires?: () => Date | undefined;
   /**
-   * True if `pgcm supervise` on several hosts can handle requests for this member. If one of these hosts does not
-   * answer, pgcm asks the next one.
+   * True if more than one `pgcm supervise` can handle requests for this member. If one does not answer, pgcm asks the
+   * next one.
    */
   readonly isShared?: true;
   healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;

@@ -1,4 +1,4 @@
-/** Puts text from another program on one line, so that this text cannot imitate other lines of the output. */
+/** Collapses text from another program into one line, so that it cannot inject fake lines into pgcm's output. */
 export function oneLine(text: string): string {
   return text.replace(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ').trimEnd();
 }

@@ -1,26 +1,26 @@
 import type { RouteView } from './route-view.js';
 import type { Milliseconds } from './time.js';
 
-/** One `[[output]]` of the TOML file. */
+/** One `[[output]]` section of pgcm's configuration file. */
 export interface OutputSettings {
   readonly name: string;
   readonly template: string;
   readonly file: string;
-  /** `USER` or `USER:GROUP`. Empty: keep the owner of the file. */
+  /** `USER` or `USER:GROUP`. If empty, the file keeps its owner. */
   readonly owner: string;
-  /** Undefined: keep the permissions of the file. */
+  /** If undefined, the file keeps its permissions. */
   readonly mode: number | undefined;
   /**
-   * The program that checks the new file, and its arguments. `{file}` stands for the path of the new file. Empty: no
-   * check.
+   * The command line that validates the new file. `{file}` stands for the path of the new file. If empty, the check is
+   * skipped.
    */
   readonly check: readonly string[];
   /**
-   * The program that is run after a change, and its arguments. `{file}` stands for the path of the file. Empty: no
-   * reload.
+   * The command line to run after the file has changed. `{file}` stands for the path of the file. If empty, nothing is
+   * run.
    */
   readonly reload: readonly string[];
-  /** The timeout for each of the two programs, and for reading the template. */
+  /** The timeout that applies separately to `check`, to `reload`, and to reading the template. */
   readonly timeout: Milliseconds;
 }
 
@@ -28,16 +28,15 @@ export interface OutputSettings {
  * A configuration file of another program. pgcm writes the route (the published address of the primary) into this file.
  */
 export interface Output {
-  /** For messages. */
+  /** Identifies this output in messages. */
   readonly name: string;
 
-  /** Whether `apply` would change nothing. Does not read the disk. */
+  /** Whether the output is up to date, so that `apply` would be a no-op. Does not read the disk. */
   isCurrent(view: RouteView): boolean;
 
   /**
    * Renders the template. If the file would change, `apply` checks the new file, replaces the old file, and reloads the
-   * program. If a step before the replacement fails, the old file stays. If the reload fails, the next call repeats the
-   * reload.
+   * program. If a step before the replacement fails, the old file stays. If the reload fails, the next call retries it.
    * @throws PgcmError `bad-template`, `refused` by the check, `unavailable`, `timed-out`, `aborted`
    */
   apply(view: RouteView, signal: AbortSignal): Promise<AppliedOutput>;

@@ -10,21 +10,24 @@ export interface PostgresState {
 export interface Replication {
   /** Whether the WAL receiver of the standby is streaming. */
   readonly receiving: boolean;
-  /** Bytes of WAL that the standby has not replayed yet. Undefined: not known yet. */
+  /** Bytes of WAL that the standby has not replayed yet, or undefined if the lag is unknown. */
   readonly lag: number | undefined;
 }
 
-/** The local PostgreSQL. Errors: `unavailable`, `timed-out`, `aborted`. */
+/** The local PostgreSQL server. Its methods can fail with the error codes `unavailable`, `timed-out` and `aborted`. */
 export interface Postgres {
   /** Fast enough to be called many times a second. */
   state(signal: AbortSignal): Promise<PostgresState>;
   probe(signal: AbortSignal): Promise<Probe>;
   /**
-   * Only for a standby. Fast enough to be called every second. Fails with `refused` if the database user may not see
-   * the WAL receiver.
+   * Call this only on a standby. It is fast enough to be called every second. Fails with `refused` if the database user
+   * lacks the privilege to read pg_stat_wal_receiver.
    */
   replication(signal: AbortSignal): Promise<Replication>;
-  /** Returns the connected standbys. `inspect` is slower, because it also looks for dead connections. */
+  /**
+   * Returns the connected standbys. `inspect` returns them too, but is slower because it also looks for dead
+   * connections.
+   */
   senders(signal: AbortSignal): Promise<readonly WalSender[]>;
   inspect(signal: AbortSignal): Promise<PostgresInspection>;
   /** Runs CHECKPOINT. This can take long, so there is no timeout. */
@@ -37,9 +40,9 @@ export interface Postgres {
 
 /** The control file of PostgreSQL. It can be read while PostgreSQL is stopped. */
 export interface ControlFile {
-  /** Decimal text. */
+  /** The system identifier as a decimal string. */
   readonly systemIdentifier: string;
-  /** `shut down`, `in production`, `in archive recovery`, ... as pg_controldata says. */
+  /** The cluster state that pg_controldata prints, such as `shut down` or `in production`. */
   readonly state: string;
   /** The timeline of the latest checkpoint. */
   readonly timeline: number;

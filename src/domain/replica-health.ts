@@ -5,7 +5,7 @@ import type { Milliseconds } from './time.js';
 export interface StandbyHealth {
   readonly address: string;
   readonly healthy: boolean;
-  /** When this standby became silent (see SILENCE_ALLOWED). Undefined: the standby is not silent. */
+  /** When this standby became silent (see SILENCE_ALLOWED), or undefined if it is not silent. */
   readonly silentSince: Milliseconds | undefined;
 }
 
@@ -14,18 +14,18 @@ export type ReplicaHealth = ReadonlyMap<string, StandbyHealth>;
 
 /**
  * A standby is silent if it is up, but its lag and sync state are unknown. After a switchover, standbys are
- * silent for some seconds, until they follow the new primary. So a healthy standby stays healthy for this long after it
- * became silent.
+ * silent for some seconds, until they follow the new primary. This constant is the grace period before a silent standby
+ * counts as unhealthy.
  */
 const SILENCE_ALLOWED: Milliseconds = 30_000;
 
 /**
  * Decides which standbys may serve read-only clients. These standbys are called healthy. A healthy standby stays
  * healthy until its lag is larger than `maxLag`. A standby that was not healthy becomes healthy only when its lag is at
- * most half of `maxLag`. This avoids frequent changes, because other programs have to reload their configuration after
- * every change. A standby that is down is never healthy. While the primary is lost, the lag is often unknown. During
- * this time, a healthy standby with an unknown lag stays healthy: without a primary, read-only clients need the
- * standbys most.
+ * most half of `maxLag`. This hysteresis prevents flapping, which would make programs such as PgBouncer reload again
+ * and again. A standby that is down is never healthy. While the primary is lost, the lag is often unknown. During this
+ * time, a healthy standby with an unknown lag stays healthy: without a primary, read-only clients need the standbys
+ * most.
  */
 export function nextHealth(
   { members, primary }: PublishedTopology,

@@ -7,7 +7,7 @@ export interface PrimaryIdentity {
   readonly inRecovery: boolean;
   /** The system identifier of PostgreSQL, as decimal text. */
   readonly system: string;
-  /** 0 in recovery. */
+  /** The timeline is 0 while the server is in recovery. */
   readonly timeline: number;
 }
 
@@ -25,7 +25,7 @@ export interface Walsender {
   readonly state: string;
   /**
    * sync_priority: the place of the standby in synchronous_standby_names. The walsender may still use an older value of
-   * that setting. 0: the standby is not in the list, so commits do not wait for it.
+   * that setting. 0 means that the standby is not in the list, so commits do not wait for it.
    */
   readonly place: number;
   /**
@@ -34,8 +34,8 @@ export interface Walsender {
    */
   readonly sent: bigint | undefined;
   /**
-   * How far the standby has flushed WAL, according to its last report. Undefined: no report yet. The report of a
-   * diverged standby is misleading: see `hasDiverged`.
+   * How far the standby has flushed WAL, according to its last report. Undefined before the first report. The report of
+   * a diverged standby is misleading: see `hasDiverged`.
    */
   readonly flushed: bigint | undefined;
   /** reply_time: the time of the last report. Every report changes this value. */
@@ -44,9 +44,9 @@ export interface Walsender {
 
 /**
  * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby has
- * more WAL of the old timeline than this primary has. Until pg_rewind has repaired the standby, it connects again and
- * again, each time for some milliseconds. PostgreSQL trusts the reports of such a standby, and would acknowledge
- * commits that the standby does not have.
+ * more WAL of the old timeline than this primary has. Until pg_rewind has repaired the standby, it keeps reconnecting,
+ * for a few milliseconds each time. PostgreSQL trusts the reports of such a standby, and would acknowledge commits that
+ * the standby does not have.
  */
 export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
   // On a new connection, this primary first resends WAL that the standby already has. During this time, even a healthy
@@ -59,19 +59,19 @@ export interface ReplicationLook {
   readonly names: string;
   /** How far this primary has flushed WAL. */
   readonly flushed: bigint;
-  /** wal_receiver_status_interval. 0: standbys do not report regularly. */
+  /** wal_receiver_status_interval. If it is 0, standbys do not report regularly. */
   readonly statusInterval: number;
   readonly walsenders: readonly Walsender[];
 }
 
 /**
  * A session in the local PostgreSQL. While PostgreSQL runs, pgcm changes synchronous_standby_names only in a session
- * that holds an advisory lock (see `lock`). Close the session after every error. Errors: `unavailable`, `timed-out`,
- * `aborted`, `refused`.
+ * that holds an advisory lock (see `lock`). Close the session after every error. The methods can fail with the codes
+ * `unavailable`, `timed-out`, `aborted`, `refused`.
  */
 export interface ReplicationSession {
   readonly identity: PrimaryIdentity;
-  /** PostgreSQL or another replication manager has ended the session. */
+  /** True if the session was terminated, by PostgreSQL or by another pgcm process (see `lock`). */
   readonly ended: boolean;
   /**
    * Takes the advisory lock that protects synchronous_standby_names. If another session still has this lock after two
@@ -81,7 +81,7 @@ export interface ReplicationSession {
   look(signal: AbortSignal): Promise<ReplicationLook>;
   /**
    * Changes synchronous_standby_names. Returns when this session uses the new value. Other processes of PostgreSQL may
-   * use the new value a little later.
+   * pick it up slightly later.
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;
   /** Which of these backends are waiting for synchronous replication. */
@@ -107,7 +107,7 @@ export interface ReplicationSession {
  */
 export interface TestRow {
   readonly pid: number;
-  /** The last test commit no longer waits: it was acknowledged, or its session has ended. */
+  /** True once the last test commit has stopped waiting: it was acknowledged, or its session has ended. */
   readonly acknowledged: boolean;
   /**
    * Starts a test commit, and does not wait until it is acknowledged. Call this again only after the last test commit

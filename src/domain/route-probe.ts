@@ -19,13 +19,13 @@ export interface RouteProbe {
 export type ProbeFinding =
   | { readonly kind: 'writes' }
   /**
-   * `trouble`: why pgcm could not find out whether PostgreSQL accepts writes. Missing if the probe never checks this.
+   * `trouble` says why the write check was inconclusive. It is undefined for probes that have no write check.
    */
   | { readonly kind: 'accepts'; readonly trouble?: string }
   | { readonly kind: 'read-only' | 'rejects' | 'gone' | 'silent'; readonly why: string };
 
 /** Finds out the state of the primary. */
 export interface LifeProbe {
-  /** @throws PgcmError only `aborted`: every other problem is a finding */
+  /** @throws PgcmError `aborted`. All other failures are returned as a ProbeFinding. */
   find(address: Address, signal: AbortSignal): Promise<ProbeFinding>;
 }

@@ -9,7 +9,7 @@ export interface ViewedMember {
   readonly address: Address;
   readonly role: 'primary' | 'standby' | 'stopped' | 'unknown';
   readonly syncState: PublishedMember['syncState'];
-  /** In bytes. Undefined: not known. */
+  /** The replication lag in bytes, or undefined if it is unknown. */
   readonly lag: number | undefined;
   /** Whether read-only clients may be sent to this member. Always true for the primary. */
   readonly healthy: boolean;
@@ -17,11 +17,11 @@ export interface ViewedMember {
 
 /** All values that templates can use. */
 export interface RouteView {
-  /** The address of the primary, from its own key in etcd. This key wins if the member list shows another primary. */
+  /** The address of the primary, from the route key in etcd. It takes precedence if the member list disagrees. */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
   readonly standbys: readonly ViewedMember[];
-  /** The members to which read-only clients may be sent. Never empty if replica-fallback is primary. */
+  /** The members to which read-only clients may be sent. Never empty with `replica-fallback = "primary"`. */
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except those in `refused`. */
   readonly members: readonly ViewedMember[];
@@ -33,7 +33,7 @@ export interface RouteView {
         readonly state: 'up' | 'lost';
       }
     | undefined;
-  /** Members with an unsafe or forbidden name or address are left out. This list has a log message for each. */
+  /** One log message for each member that was excluded because its name or address is unsafe or not allowed. */
   readonly refused: readonly string[];
 }
 
@@ -58,7 +58,7 @@ export function routeView(
   const members: ViewedMember[] = [];
   const refused: string[] = [];
   for (const member of topology?.members ?? []) {
-    // A missing address is normal: the node is down, or its supervise has just started.
+    // A missing address is normal: the node is down, or `pgcm supervise` has only just started there.
     if (member.address === '') continue;
     try {
       const seen = viewed(member, host, health);

@@ -1,6 +1,6 @@
 import type { Located } from './cluster.js';
 
-/** A running PostgreSQL on another host. This member copies data from there, or streams from there. */
+/** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
   readonly port: number;
 }
@@ -18,12 +18,13 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. `start` refuses this data.
- *   `isIntact`: `rewind` was refused before it changed anything. The data may hold changes that no other member has.
- * - `stopped`: there is data, and no process uses it. `isNew`: `create` has created this data, and it was never used.
+ *   `isIntact` is true if `rewind` was refused before it changed anything. In that case, the data may hold changes that
+ *   no other member has.
+ * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
- * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if `start` has started this
- *   postmaster. Then PostgreSQL began as a standby with a barrier. The barrier is a value of synchronous_standby_names
- *   that no standby can fulfil. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
+ * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if it was launched by the method
+ *   `start`, which always starts a standby with a barrier. The barrier is a value of synchronous_standby_names that no
+ *   standby matches. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
  */
 export type ServerState =
   | { readonly kind: 'empty'; readonly lost?: LostData | undefined }
@@ -44,7 +45,8 @@ export type Comparison =
   | { readonly kind: 'fits' }
   /**
    * This member has WAL that the primary never had. `rewind` may repair the data. If that fails, `copy` replaces the
-   * data. `needsCopy`: the primary has removed WAL that this member still needs, so `rewind` cannot help.
+   * data. `needsCopy` is set if the primary has removed WAL that this member still needs. In that case, `rewind` cannot
+   * help.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
   /** pgcm could not compare the data, for example because the primary did not answer. */
@@ -64,8 +66,8 @@ export interface CopyProgress {
  * If a method is interrupted, `look` describes the state of the data, and the next method can start from this state.
  * This is also true if pgcm is killed, or if the host loses power.
  *
- * Errors: `unavailable`, `timed-out`, `aborted`: another attempt may succeed. `refused`: an administrator has to change
- * something; the message says what.
+ * After the errors `unavailable`, `timed-out` and `aborted`, a retry may succeed. The error `refused` means that an
+ * administrator has to fix something; the message says what.
  */
 export interface Server {
   /** Finds out the state of the data directory. Fast enough to be called ten times a second. */
@@ -82,8 +84,8 @@ export interface Server {
   prepare(signal: AbortSignal): Promise<void>;
 
   /**
-   * Replaces the data of this member with a copy of the data of `from`. Old data that is still usable stays until the
-   * copy is complete. The PostgreSQL of this member must be stopped.
+   * Replaces the data of this member with a base backup of the server `from`. Old data that is still usable stays until
+   * the copy is complete. The PostgreSQL of this member must be stopped.
    */
   copy(from: Upstream, onProgress: (progress: CopyProgress) => void, signal: AbortSignal): Promise<void>;
 
@@ -91,16 +93,16 @@ export interface Server {
   compare(primary: Upstream, signal: AbortSignal): Promise<Comparison>;
 
   /**
-   * Undoes all changes to the data of this member that `from` never had. The PostgreSQL of this member must be stopped.
+   * Runs pg_rewind to undo all local changes that the server `from` never received. The PostgreSQL of this member must
+   * be stopped.
    * @throws PgcmError `refused` if only a copy can repair the data
    */
   rewind(from: Upstream, signal: AbortSignal): Promise<void>;
 
   /**
    * Starts PostgreSQL as a standby, even if it was a primary before. Waits until PostgreSQL accepts connections, but
-   * only for some seconds, because PostgreSQL may have to replay much WAL first. PostgreSQL keeps running when pgcm
-   * ends.
-   * @param from undefined: the standby has no upstream server
+   * only for a few seconds, because it may have a lot of WAL to replay first. PostgreSQL keeps running when pgcm exits.
+   * @param from the server to stream from, or undefined if there is none
    */
   start(from: Upstream | undefined, signal: AbortSignal): Promise<void>;
 
@@ -114,7 +116,7 @@ export interface Server {
   keepReady(): void;
 
   /**
-   * Promotes this running standby. The new primary writes exactly the given timeline. Its commits wait until the
+   * Promotes this running standby. The new primary uses exactly the given timeline ID. Its commits wait until the
    * barrier is removed (see `ServerState`). Returns when the new primary has flushed WAL and accepts a new connection.
    * @returns how far the new primary has flushed WAL
    */

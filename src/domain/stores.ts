@@ -9,8 +9,8 @@ import type {
 } from './switchover.js';
 
 /**
- * The result of reading the route: the etcd key that holds the address of the primary. An invalid address is not an
- * error, but a result of the kind `bad`.
+ * The result of reading the route: the etcd key that holds the address of the primary. If the address is invalid, the
+ * read returns `kind: 'bad'` instead of throwing.
  */
 export type RouteReading = (
   | { readonly kind: 'route'; readonly route: Route }
@@ -18,9 +18,8 @@ export type RouteReading = (
   | { readonly kind: 'bad'; readonly why: string; readonly revision: Revision }
 ) & {
   /**
-   * Set if etcd was restored from a backup after the previous read. So this route may be the address of an earlier
-   * primary, until supervise publishes the route again. Do not compare the revision of this reading with earlier
-   * revisions.
+   * Set if etcd was restored from a backup after the previous read. The route may then point to a former primary until
+   * supervise publishes it again. Do not compare the revision of this reading with earlier revisions.
    */
   readonly restored?: true;
 };
@@ -31,15 +30,15 @@ export function revisionOf(reading: RouteReading): Revision {
 
 /** The published route: one key whose value is the IP address of the primary. */
 export interface RouteStore {
-  /** The key, for messages. */
+  /** The name of the etcd key, for use in messages. */
   readonly key: string;
 
   /** A linearizable read. @throws PgcmError `unavailable`, `timed-out`, `aborted` */
   read(signal: AbortSignal): Promise<RouteReading>;
 
   /**
-   * Writes the address if the key still has the expected revision (0n: the key does not exist). So a process that was
-   * frozen cannot publish an outdated address. It is safe to repeat a call whose answer was lost.
+   * Writes the address if the key still has the expected revision (0n: the key does not exist). This check stops a
+   * process that wakes from a freeze from publishing a stale address. The call is safe to retry if the reply was lost.
    * @throws PgcmError `unavailable`, `timed-out`, `aborted`: try again with the same revision
    */
   publish(address: Address, expected: Revision, signal: AbortSignal): Promise<PublishOutcome>;
@@ -47,11 +46,11 @@ export interface RouteStore {
   /**
    * Reports the route immediately and after every change, until the signal is aborted. `follow` watches the key. It
    * also reads the key after every poll interval, and after each problem with the watch. It never reports an older
-   * state after a newer state, unless etcd was restored from a backup. Problems with etcd are logged. They do not end
-   * `follow`.
+   * state after a newer state, unless etcd was restored from a backup. On an etcd error, it logs the error and keeps
+   * running.
    *
-   * @param written for callers that publish: the revision of their last write. With this revision, `follow` notices if
-   * etcd is restored from a backup that lacks this write, even if the watch never reported the write.
+   * @param written returns the revision of the caller's last `publish`, if any. This lets `follow` detect an etcd
+   * restore that undid that write, even if the watch never saw the write.
    */
   follow(
     onReading: (reading: RouteReading) => void,
@@ -65,24 +64,24 @@ export type PublishOutcome =
   /** Somebody else has written the key: read the key again. */
   | { readonly kind: 'changed' };
 
-/** Who holds the failover lock. The JSON value of the lock's key. */
+/** Identifies the holder of the failover lock. It is stored as JSON in the lock's etcd key. */
 export interface LockHolder {
   /** The switchover's id. */
   readonly id: string;
   readonly host: string;
   readonly pid: number;
-  /** RFC 3339. For people only. */
+  /** An RFC 3339 timestamp, used only for display. */
   readonly since: string;
 }
 
 /**
- * Only one switchover at a time can hold this lock. A failover of pgsql-cluster-manager (the predecessor of pgcm) uses
- * the same lock.
+ * Only one switchover at a time can hold this lock. pgcm's predecessor, pgsql-cluster-manager, takes the same lock for
+ * its failovers.
  */
 export interface FailoverLock {
   /**
    * Waits until this switchover gets the lock, or until the signal is aborted.
-   * @throws PgcmError `lock-held` with the name of the holder when the signal ended the wait, `unavailable`
+   * @throws PgcmError `lock-held` (naming the holder) if the wait is aborted; `unavailable` if etcd is unreachable
    */
   acquire(holder: LockHolder, signal: AbortSignal): Promise<HeldLock>;
 }
@@ -101,7 +100,7 @@ export interface HeldLock {
 
 /** A lock that another process holds. */
 export interface FoundLock {
-  /** Undefined if the holder left no name. pgsql-cluster-manager leaves none. */
+  /** Undefined if the holder did not identify itself, as is the case with pgsql-cluster-manager. */
   readonly holder: LockHolder | undefined;
   readonly revision: Revision;
   readonly key: string;
@@ -113,8 +112,8 @@ export interface LockView {
   owner(signal: AbortSignal): Promise<FoundLock | undefined>;
   /**
    * Deletes the lock if its holder is dead. To find that out, this call observes the lock's etcd lease for half of its
-   * TTL. For a lock of pgcm, this takes 5 s. A living holder renews its lease in this time.
-   * @returns `alive` if the lease was renewed, so that the lock stays
+   * TTL. That is 5 s for a lock taken by pgcm. A holder that is still running renews its lease within that time.
+   * @returns `alive` if the lease was renewed; the lock is then left in place
    * @throws PgcmError if the signal was aborted before the result was known
    */
   removeDead(lock: FoundLock, signal: AbortSignal): Promise<'removed' | 'gone' | 'alive'>;
@@ -129,8 +128,8 @@ export interface PauseRequests {
   read(signal: AbortSignal): Promise<PauseRequest | undefined>;
 
   /**
-   * Reports the request immediately and after every change, like RouteStore.follow. Undefined: there is no request.
-   * Invalid requests are logged and ignored.
+   * Reports the request immediately and after every change, like RouteStore.follow. The callback receives undefined if
+   * there is no request. Invalid requests are logged and ignored.
    */
   follow(onRequest: (request: PauseRequest | undefined) => void, signal: AbortSignal): Promise<void>;
 
@@ -162,17 +161,17 @@ export interface ProxyRegistry {
 
 export interface ProxyListing {
   readonly proxies: readonly ProxyState[];
-  /** One message for each value that pgcm could not read. */
+  /** One message for each proxy entry that pgcm could not parse. */
   readonly problems: readonly string[];
 }
 
 /**
- * Publishes the state of this process in etcd. Failed writes are repeated. The key has a lease, so etcd deletes the key
+ * Publishes the state of this process in etcd. Failed writes are retried. The key has a lease, so etcd deletes the key
  * if the process dies. If the lease is lost, the state is written again under a new lease.
  */
 export interface Registration<T> {
   readonly name: string;
-  /** If states follow each other quickly, only the newest one is certain to be written. */
+  /** Sets the state to publish. Rapid updates may be coalesced, so that only the latest is written. */
   set(state: T): void;
   /** Publishes the state until the signal is aborted. Then deletes the key. Problems are logged. */
   run(signal: AbortSignal): Promise<void>;
@@ -184,16 +183,16 @@ export interface TopologyStore {
   read(signal: AbortSignal): Promise<PublishedTopology | undefined>;
 
   /**
-   * Reports the topology immediately and after every change, like RouteStore.follow. Undefined: there is no topology,
-   * or it is invalid. An invalid topology is logged. While `follow` runs, `publish` already knows the published
-   * topology, and needs only one round trip.
+   * Reports the topology immediately and after every change, like RouteStore.follow. The callback receives undefined if
+   * the topology is missing or invalid. An invalid topology is logged. `follow` also caches the topology, which lets
+   * `publish` skip a read and finish in one round trip.
    */
   follow(onTopology: (topology: PublishedTopology | undefined) => void, signal: AbortSignal): Promise<void>;
 
   /**
    * Writes the topology and optionally the route in one transaction. Nothing is written if the published topology is
-   * newer (see `refusalToPublish`), or if the route has changed since the expected revision. It is safe to repeat a
-   * call whose answer was lost.
+   * newer (see `refusalToPublish`), or if the route has changed since the expected revision. The call is safe to retry
+   * if the reply was lost.
    * @throws PgcmError `unavailable`, `timed-out`, `aborted`
    */
   publish(
@@ -215,7 +214,7 @@ export type TopologyOutcome =
    * `changed`: somebody else has written the route.
    */
   | PublishOutcome
-  /** A newer topology is published. Nothing was written. */
+  /** etcd already holds a newer topology. Nothing was written. */
   | { readonly kind: 'refused'; readonly why: string };
 
 /** The switchover reports that were added to the history since the last call. */
@@ -226,9 +225,11 @@ export interface HistoryNews {
   readonly revision: Revision;
 }
 
-/** For processes that look for new reports from time to time. */
+/** Lets a process poll for new switchover reports. */
 export interface HistoryFeed {
-  /** Returns the reports that were added after the given revision. If none is given, returns only the newest report. */
+  /**
+   * Returns the reports that were added after the given revision. Without a revision, returns only the newest report.
+   */
   since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews>;
 }
 

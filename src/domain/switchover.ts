@@ -8,24 +8,23 @@ import type { Milliseconds } from './time.js';
  */
 
 /**
- * With this request, a switchover makes every proxy pause its clients, and later lets them continue. The route is the
- * published address of the primary.
+ * A switchover uses this request to pause and resume the clients of every proxy. `phase` tells the proxies what to do:
  *
  *     pause    make clients wait, and confirm that they wait
- *     release  let clients continue when PgBouncer uses a route whose etcd revision is at least `release`
+ *     release  let clients continue once PgBouncer uses the route to the new primary (see the field `release`)
  *     abort    let clients continue without waiting for a new route
  */
 export interface PauseRequest {
   readonly id: string;
   readonly phase: 'pause' | 'release' | 'abort';
-  /** The etcd revision of the route to the new primary. Only set in phase `release`. */
+  /** The etcd revision of the route to the new primary. Any later route also counts. Only set in phase `release`. */
   readonly release: Revision | undefined;
   /**
-   * If set, clients continue as soon as PgBouncer uses a route of this revision or later. If undefined, clients wait
-   * for phase `release`, because the new primary might be published before it accepts writes.
+   * If set, clients continue as soon as PgBouncer uses a route of this revision or later. Left undefined if the new
+   * primary might be published before it accepts writes. Clients then wait for phase `release`.
    */
   readonly next: Revision | undefined;
-  /** The longest pause. Each proxy counts from the moment when it first sees this id. */
+  /** The time limit for the pause. Each proxy starts its timer when it first sees the `id` of this request. */
   readonly duration: Milliseconds | 'never';
   /** How long PgBouncer may wait for open transactions to end. */
   readonly timeout: Milliseconds;
@@ -38,18 +37,18 @@ export type ProxyPause =
   /** The pause failed, so the clients of this proxy continue. */
   | { readonly kind: 'failed'; readonly request: string; readonly error: string };
 
-/** Whether clients wait because the primary is lost. See HoldState. */
+/** Whether clients wait because the primary is lost. HoldState in hold.ts explains the kinds. */
 export type ProxyHold = { readonly kind: 'none' } | { readonly kind: 'held' | 'over'; readonly why: string };
 
 /** The state that a proxy publishes. */
 export interface ProxyState {
-  /** The option proxy-id. Stays the same after a restart. */
+  /** The value of the option `proxy-id`. It stays the same across restarts. */
   readonly id: string;
   readonly host: string;
-  /** Changes with every start. */
+  /** An id that changes each time the proxy starts. */
   readonly instance: string;
   readonly version: string;
-  /** The route that all PgBouncers of this proxy use. The proxy has verified this. Undefined before the first route. */
+  /** The route that the proxy has applied and verified on all its PgBouncers. Undefined until it has applied one. */
   readonly route:
     | { readonly address: string; readonly revision: Revision; readonly appliedAt: string }
     | undefined;
@@ -59,11 +58,11 @@ export interface ProxyState {
   /** The longest wait of a client during the last pause. */
   readonly longestWait: Milliseconds;
   readonly bouncers: readonly BouncerInspection[];
-  /** What does not work now. Empty if everything works. */
+  /** The current error, or an empty string if there is none. */
   readonly error: string;
 }
 
-/** A proxy that has registered at some time. It may no longer exist. */
+/** A proxy that has registered in etcd at least once. It may no longer exist. */
 export interface SeenProxy {
   readonly id: string;
   readonly host: string;
@@ -74,13 +73,13 @@ export interface SeenProxy {
 /** A problem or notice from the checks that run before a switchover. */
 export interface Finding {
   /**
-   * forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice:
-   * for information.
+   * With `forbids`, pgcm always refuses the switchover. With `overridable`, it refuses unless --force is given. A
+   * `notice` is only for information.
    */
   readonly weight: 'forbids' | 'overridable' | 'notice';
   /** A stable identifier for scripts, such as `no-quorum`. */
   readonly kind: string;
-  /** The host, proxy or member concerned. Empty for the whole cluster. */
+  /** The host, proxy or member concerned. Empty if the finding applies to the whole cluster. */
   readonly subject: string;
   readonly text: string;
   /** What the administrator can do. May be empty for a notice. */
@@ -97,7 +96,7 @@ export interface StepReport {
 /** Steps that pgcm looks for in the reports of earlier switchovers. These names must not change. */
 export const reportedSteps = { release: 'release', rejoin: 'rejoin' } as const;
 
-/** The values of `outcome`. */
+/** The possible values of `SwitchoverReport.outcome`. */
 export const switchoverOutcomes = [
   'done',
   'refused',
@@ -114,7 +113,7 @@ export interface SwitchoverReport {
   /** The host on which the command ran. */
   readonly host: string;
   readonly pid: number;
-  /** RFC 3339. */
+  /** A timestamp in RFC 3339 format. */
   readonly startedAt: string;
   readonly elapsed: Milliseconds;
   readonly outcome: string;
@@ -126,11 +125,11 @@ export interface SwitchoverReport {
   readonly to: { readonly name: string; readonly address: string } | undefined;
   readonly steps: readonly StepReport[];
   readonly findings: readonly Finding[];
-  /** Whether --force has overridden the overridable findings. */
+  /** Whether the switchover was started with --force. */
   readonly forced: boolean;
-  /** From the first pause until all clients continued. 0: nothing was paused. */
+  /** The time from the start of the pause until all clients had resumed, or 0 if no client was paused. */
   readonly pause: Milliseconds;
-  /** The longest wait of a client. Undefined: not known. */
+  /** The longest time that any client waited, if known. */
   readonly longestWait: Milliseconds | undefined;
 }
 
@@ -141,7 +140,7 @@ export interface PublishedTopology {
   readonly members: readonly PublishedMember[];
   /** Whether there is a working primary, and since when (RFC 3339). */
   readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
-  /** The longest time that the cluster manager needs to replace a lost primary. Undefined: not known. */
+  /** The longest time that the cluster manager needs to replace a lost primary, if known. */
   readonly replacedWithin?: Milliseconds | undefined;
 }
 
@@ -150,7 +149,7 @@ export interface PublishedMember {
   readonly address: string;
   readonly role: 'primary' | 'standby' | 'stopped' | 'unknown';
   readonly syncState: 'sync' | 'potential' | 'async' | 'unknown';
-  /** In bytes. Rounded, so that the value rarely changes. Undefined: not known. */
+  /** The replication lag in bytes, if known. It is rounded so that it rarely changes. */
   readonly lag: number | undefined;
   readonly up: boolean;
 }
@@ -161,15 +160,14 @@ export interface SwitchoverPlan {
   readonly status: number;
   readonly from: string | undefined;
   readonly to: string | undefined;
-  /** In order. Empty if the switchover would be refused. */
+  /** The steps in the order in which they would run. Empty if the switchover would be refused. */
   readonly steps: readonly { readonly name: string; readonly text: string }[];
   /** The findings that would make pgcm refuse the switchover. */
   readonly refusals: readonly Finding[];
   /** All other findings. */
   readonly findings: readonly Finding[];
   /**
-   * How long clients would wait, judging by earlier switchovers. Undefined: no earlier report shows how long clients
-   * waited.
+   * How long clients would wait, judging by earlier switchovers. Undefined if no earlier report has this figure.
    */
   readonly expected: ExpectedPause | undefined;
 }

@@ -1,7 +1,7 @@
 /**
- * The values of synchronous_standby_names. With FIRST n (names), a commit waits until n connected standbys from the
- * list have confirmed it. If n is larger than the number of possible standbys, every commit waits until the value is
- * changed. Such a value is called a barrier. pgcm uses it to hold back commits while it changes who may be promoted
+ * Builds values for synchronous_standby_names. With `FIRST n (names)`, a commit waits until n connected standbys from
+ * the list have confirmed it. If n is larger than the number of possible standbys, every commit waits until the value
+ * is changed. Such a value is called a barrier. pgcm uses it to hold back commits while it changes who may be promoted
  * (see docs/decisions/0014). After a change of the setting, each walsender still uses ("follows") the old value for a
  * moment.
  */
@@ -16,8 +16,9 @@ const NEVER_REACHED = 1_000;
 export const MOST_STANDBYS = 8;
 
 /**
- * A barrier begins with this many unused names. So a standby's sync_priority is above 8 in a barrier, and at most 8 in
- * a normal list. This shows in pg_stat_replication whether a walsender already uses the barrier.
+ * In a barrier, this many dummy names come before the real standbys. So a standby's sync_priority is above 8 in a
+ * barrier, and at most 8 in a normal list. That is how pgcm can tell from pg_stat_replication whether a walsender
+ * already uses the barrier.
  */
 const PLACES_BEFORE = MOST_STANDBYS;
 
@@ -45,7 +46,7 @@ export function followsList(place: number): boolean {
   return place > 0 && !followsBarrier(place);
 }
 
-/** Names of members never contain quotes. */
+/** No escaping is needed, because member names never contain quotes. */
 function quoted(standbys: Iterable<string>): readonly string[] {
   return [...standbys].sort().map((name) => `"${name}"`);
 }

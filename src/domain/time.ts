@@ -1,2 +1,2 @@
-/** A duration, or a time on a clock, in milliseconds. */
+/** A duration or a timestamp, in milliseconds. */
 export type Milliseconds = number;

@@ -1,4 +1,4 @@
-/** Reads a WAL position in the format of PostgreSQL, such as `0/1B84D18`. Undefined: the text has another format. */
+/** Parses a WAL position (LSN) such as `0/1B84D18`. Returns undefined if the text is not an LSN. */
 export function parsePosition(text: string): bigint | undefined {
   const match = /^([0-9A-Fa-f]{1,8})\/([0-9A-Fa-f]{1,8})$/.exec(text);
   if (match === null) return undefined;

@@ -24,7 +24,10 @@ interface MemberAnswer {
   readonly isLearner: boolean;
 }
 
-/** The names in the .proto file of the package etcd3. A misspelled name would be sent as `Read`. */
+/**
+ * The permission types, spelled as in the .proto file of the npm package etcd3. A misspelled name would be sent as
+ * `Read`.
+ */
 const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as const satisfies Record<
   Right,
   string
@@ -57,16 +60,16 @@ export class EtcdAdmin {
   }
 
   /**
-   * Promotes a learner to a voting member. etcd refuses this until the learner has all data. The leader has to execute
-   * this call: another member would pass the call on without the name of the user, so the leader would refuse it.
+   * Promotes a learner to a voting member. etcd refuses this until the learner has caught up. The call must go directly
+   * to the leader. A follower would forward it without the user name, and the leader would then reject it.
    */
   async promote({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
-    const call = { ...cluster('memberPromote', { ID: id }), what: `let the member ${name} vote` };
+    const call = { ...cluster('memberPromote', { ID: id }), what: `make ${name} a voting member` };
     await this.#etcd.call({ ...call, byLeader: true }, signal);
   }
 
   /**
-   * A member that removes itself may stop before it answers. The call is then repeated on another member, which answers
+   * A member that removes itself may stop before it answers. The call is then retried on another member, which answers
    * "member not found". That counts as success.
    */
   async remove({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
@@ -74,7 +77,7 @@ export class EtcdAdmin {
     await this.#unless('member not found', call, signal);
   }
 
-  /** Creates a user without a password. The user logs in with a certificate that has this common name. */
+  /** Creates a user without a password. The user logs in with a certificate whose common name is the user name. */
   async addUser(name: string, role: string, signal: AbortSignal): Promise<void> {
     const user = {
       ...auth('userAdd', { name, options: { no_password: true } }),
@@ -95,7 +98,7 @@ export class EtcdAdmin {
     return (await this.#etcd.call<{ users: readonly string[] }>(call, signal)).users;
   }
 
-  /** @param masterKey etcd-postgres-master-key */
+  /** @param masterKey the etcd key that holds the route (option etcd-postgres-master-key) */
   async addRole(name: string, rights: Rights, masterKey: string, signal: AbortSignal): Promise<void> {
     const role = { ...auth('roleAdd', { name }), what: `add the role ${name}` };
     await this.#unless('role name already exists', role, signal);
@@ -105,18 +108,18 @@ export class EtcdAdmin {
         const range = new Keyspace('').range(key.endsWith('/') ? { prefix: key } : { key });
         const perm = { permType: rightNames[right as Right], ...range };
         const grant = auth('roleGrantPermission', { name, perm });
-        await this.#etcd.call({ ...grant, what: `extend the role ${name}` }, signal);
+        await this.#etcd.call({ ...grant, what: `grant a permission to the role ${name}` }, signal);
       }
     }
   }
 
-  /** From now on, etcd accepts only calls of known users. The user `root` must exist. */
+  /** After this call, etcd accepts requests only from authenticated users. The user `root` must exist. */
   async enableAuthentication(signal: AbortSignal): Promise<void> {
     await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);
   }
 
   /**
-   * Makes the call. An error counts as success if its message contains the argument `done`, such as "already exists".
+   * Makes the call. Ignores an error whose message contains the given text, such as "already exists".
    */
   async #unless(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
     try {

@@ -15,17 +15,19 @@ export interface ApiAccess {
   readonly tls?: ServerTls | undefined;
 }
 
-/** Only clients with a certificate of the CA can connect. The name in the certificate decides what they may do. */
+/**
+ * Only clients with a certificate signed by the CA can connect. The name in the certificate decides what they may do.
+ */
 export interface ServerTls {
   readonly certificates: Certificates;
-  /** Certificate names that may make every call. `*`: every certificate that the CA has signed. */
+  /** Certificate names that may make any call. The name `*` matches every certificate that the CA has signed. */
   readonly operators: readonly string[];
   /** Certificate names that may only read the state of the cluster. */
   readonly readers: readonly string[];
 }
 
 export interface Caller {
-  /** For the log. */
+  /** Identifies the caller in the log. */
   readonly name: string;
   readonly may: 'everything' | 'read';
 }
@@ -79,10 +81,10 @@ function checkToken(metadata: grpc.Metadata, token: string, host: string): void 
   if (sent === undefined) {
     throw new PgcmError(
       'unauthenticated',
-      `this call needs a token: copy the file in api-token-file from ${hostname()} to ${host}, and set api-token-file on ${host}`,
+      `this call needs a token: copy the file named by api-token-file from ${hostname()} to ${host}, and set api-token-file on ${host}`,
     );
   }
-  // Comparing hashes always takes the same time. So the time of an answer tells an attacker nothing about the token.
+  // Compare in constant time to prevent timing attacks. Hashing first gives both values the same length.
   const [is, should] = [String(sent), `Bearer ${token}`].map((text) =>
     createHash('sha256').update(text).digest(),
   );
@@ -105,7 +107,7 @@ function isFor(certificate: PeerCertificate, name: string): boolean {
   return x509.checkHost(name, { subject: 'never', wildcards: false }) !== undefined;
 }
 
-/** With `tls`, clients must show a certificate of the CA. */
+/** If `tls` is set, clients must present a certificate signed by the CA. */
 export function serverCredentials(tls: Pem | undefined): grpc.ServerCredentials {
   if (tls === undefined) return grpc.ServerCredentials.createInsecure();
   const { ca, cert, key } = tls;

@@ -6,7 +6,7 @@ import { formatDuration } from '../util/durations.js';
 
 /**
  * pgcm's clients send their timeout in this header. gRPC's own deadline depends on the wall clock, which can jump. So
- * the deadline of gRPC is used only for other clients.
+ * the server uses the gRPC deadline only if this header is missing.
  */
 const HEADER = 'pgcm-timeout-ms';
 
@@ -37,8 +37,8 @@ export function callerTimeout(call: TimedCall): Milliseconds {
 }
 
 /**
- * For calls that return a partial result when the time is over. The signal of `work` is aborted shortly before the
- * caller stops waiting, and immediately if the caller is gone.
+ * Runs `work`, and aborts it shortly before the caller's timeout, so that there is still time to send a partial result.
+ * If the caller cancels or disconnects, `work` is aborted immediately.
  */
 export async function withinCallerTimeout<T>(
   call: TimedCall,

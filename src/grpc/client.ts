@@ -26,13 +26,13 @@ import { setToken } from './access.js';
 import { clientCredentials } from './access.js';
 
 /**
- * The server ends a call at its timeout, and reports the reason. The client waits this much longer to receive the
- * reason.
+ * When a call times out on the server, the server replies with the reason. The client waits this long beyond the
+ * timeout, so that it still gets that reply.
  */
 const ANSWER_GRACE: Milliseconds = 1_000;
 
 const CHANNEL = {
-  // The callers decide whether a call is safe to repeat.
+  // The callers decide whether a call is safe to retry.
   'grpc.enable_retries': 0,
   // Reconnect quickly after a restart of the server. By default, gRPC waits up to two minutes.
   'grpc.initial_reconnect_backoff_ms': 100,
@@ -74,7 +74,7 @@ export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): 
 interface Callee {
   readonly endpoint: string;
   readonly token: string | undefined;
-  /** The cluster member that the calls are about. Undefined: the member on the endpoint's own host. */
+  /** The cluster member that the calls are about. Defaults to the member on the endpoint's own host. */
   readonly member: string | undefined;
 }
 
@@ -171,7 +171,7 @@ function changers(
 function pauseMessage({ timeout, expiry }: PauseOrder): object {
   const expiryMs = expiry === 'never' ? 0 : expiry;
   return {
-    // Older servers read whole seconds. These values are rounded up, because 0 has a special meaning for these servers.
+    // Older servers read whole seconds. Round up, so that a short time does not become 0, which they treat specially.
     timeout: Math.ceil(timeout / 1_000),
     expiry: Math.ceil(expiryMs / 1_000),
     timeout_ms: span(timeout),
@@ -180,7 +180,7 @@ function pauseMessage({ timeout, expiry }: PauseOrder): object {
   };
 }
 
-/** Rounded up, because the server treats 0 like a missing value. */
+/** Rounds up to whole milliseconds, because the server treats 0 as a missing value. */
 function span(ms: Milliseconds): string {
   return String(Math.ceil(ms));
 }

@@ -37,20 +37,20 @@ const DEFAULT_RESUME_TIMEOUT = 5_000;
 const DEFAULT_REJOIN_TIMEOUT = 60_000;
 
 /**
- * The longest pause, in ms. This limit applies even if the request sets `endless`. So a crashed or malicious caller
- * cannot make clients wait forever.
+ * The maximum length of a pause, in ms. It applies even if the request sets `endless`, so that a crashed or malicious
+ * caller cannot make clients wait forever.
  */
 const LONGEST_PAUSE = 3_600_000;
 
 type Handlers = Record<string, grpc.UntypedHandleCall>;
 type Call = grpc.ServerUnaryCall<unknown, object>;
 
-/** What happens before and after each call. */
+/** Hooks that run before and after each gRPC call. */
 export interface CallHost {
   readonly log: Log;
   /** @throws PgcmError if the caller may not use the API */
   readonly admit: (call: Call) => Caller;
-  /** Called when an authenticated call begins. @returns a function to call at its end */
+  /** Called when an authenticated call begins. @returns a function to run when the call finishes */
   readonly begin: (call: Call) => () => void;
 }
 
@@ -108,8 +108,8 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
-      // Read-only callers may not send a probe, because it has side effects. It uses up a transaction id on a primary.
-      // On a standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
+      // Read-only callers may not send a probe, because it has side effects. On a primary, it consumes a transaction
+      // ID. On a standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
       requireOperator(caller, 'probe');
       const { inRecovery, timeline, takesWrites } = await serviceWith(node, 'probe', call).probe(
         wait_ms,
@@ -197,7 +197,7 @@ function serviceWith<M extends Exclude<keyof NodeService, 'on'>>(
   return service as Pick<NodeService, M>;
 }
 
-/** Removes SQL statements, because they can contain data of the users. */
+/** Removes the query texts, because they can contain user data. */
 function withoutSql(found: NodeInspection): NodeInspection {
   if (found.postgres === undefined) return found;
   const transactions = found.postgres.transactions.map((transaction) => ({ ...transaction, query: '' }));

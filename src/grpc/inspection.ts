@@ -8,7 +8,7 @@ import { int64Text, name } from './messages.js';
 
 const text = z.string().max(10_000);
 
-/** An empty text means "not known". */
+/** On the wire, an empty string means "unknown". */
 const optionalText = z.codec(text, z.string().optional(), {
   decode: (sent) => (sent === '' ? undefined : sent),
   encode: (value) => value ?? '',
@@ -16,13 +16,13 @@ const optionalText = z.codec(text, z.string().optional(), {
 
 const integer = z.codec(int64Text, z.number(), { decode: Number, encode: whole });
 
-/** -1 means "not known". */
+/** On the wire, -1 means "unknown". */
 const optionalInteger = z.codec(int64Text, z.number().optional(), {
   decode: (sent) => (Number(sent) < 0 ? undefined : Number(sent)),
   encode: whole,
 });
 
-/** Converts a number to the text of an int64. Rounds fractions. Undefined becomes -1. */
+/** Rounds a number, and formats it as a decimal string for an int64 field. Undefined becomes -1. */
 export function whole(value: number | undefined): string {
   return String(value === undefined ? -1 : Math.round(value));
 }
@@ -39,7 +39,7 @@ function optional<T extends z.ZodType>(message: T): z.ZodType<z.output<T> | unde
   });
 }
 
-/** The severity of a problem in the cluster manager. An empty text means that the problem forbids a switchover. */
+/** The severity of a problem in the cluster manager. An empty string means that the problem blocks a switchover. */
 const weight = z.codec(z.enum(['', 'overridable', 'notice']), z.enum(['overridable', 'notice']).optional(), {
   decode: (sent) => (sent === '' ? undefined : sent),
   encode: (value) => value ?? '',
@@ -133,7 +133,7 @@ const postgres = object({
   written_lately_bytes: optionalInteger,
 });
 
-/** An empty list means that `pgcm supervise` handles requests only for its own host. */
+/** The members for which this `pgcm supervise` handles requests. If the list is empty, it serves only its own host. */
 const members = z.codec(many(name), z.custom<readonly string[] | undefined>(), {
   decode: (sent) => (sent.length === 0 ? undefined : sent),
   encode: (value) => value ?? [],

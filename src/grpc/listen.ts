@@ -9,7 +9,7 @@ import { runWithDeadline } from '../util/deadline.js';
 export interface Listening {
   /** 0 for a unix socket. */
   readonly port: number;
-  /** Accepts no more connections. Connections that are already open stay open. */
+  /** Stops accepting connections. Connections that are already open stay open. */
   close(): void;
 }
 
@@ -27,7 +27,7 @@ export function listen(
     : listenUnix(path, onConnection, signal);
 }
 
-/** The path of a unix socket. Undefined: the address is host:port. */
+/** Returns the path from a unix:/path address, or undefined for a host:port address. */
 export function socketPath(bindAddress: string): string | undefined {
   return bindAddress.startsWith('unix:') ? bindAddress.slice('unix:'.length) : undefined;
 }
@@ -65,7 +65,7 @@ async function listenTcp(
         const bound = server.address();
         if (bound !== null && typeof bound === 'object') port = bound.port;
       } catch (error) {
-        // It is enough to listen on one of the addresses. For example, the kernel may not support the IPv6 addresses.
+        // Some addresses may fail, for example if the kernel has no IPv6 support. One working address is enough.
         failure = error;
         if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') throw error;
       }
@@ -102,14 +102,14 @@ function listenOne(where: ListenOptions, onConnection: OnConnection): Promise<Se
 }
 
 /**
- * How long connecting to an existing socket may take. If the program behind the socket is dead, the attempt fails
+ * The connect timeout for checking whether a socket file is still in use. A stale socket refuses the connection
  * immediately.
  */
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Listens on a unix socket. Only the user that runs pgcm and the group of this user may connect. If a dead program has
- * left the socket behind, deletes the old socket first.
+ * Listens on a unix socket. Only the user that runs pgcm and the group of this user may connect. A stale socket file is
+ * deleted first.
  */
 async function listenUnix(path: string, onConnection: OnConnection, signal: AbortSignal): Promise<Listening> {
   await mkdir(dirname(path), { recursive: true, mode: 0o755 });
@@ -156,7 +156,7 @@ function isServed(path: string, signal: AbortSignal): Promise<boolean> {
         socket.once('connect', () => resolve(true));
         socket.once('error', (error: NodeJS.ErrnoException) => {
           if (error.code === 'ECONNREFUSED' || error.code === 'ENOENT') resolve(false);
-          // EAGAIN: the queue of connections is full, so a program listens.
+          // EAGAIN means that a program is listening, but its backlog is full.
           else if (error.code === 'EAGAIN') resolve(true);
           else reject(error);
         });

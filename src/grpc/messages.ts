@@ -20,8 +20,7 @@ const spanS = z.number().int().min(0).max(86_400);
 export const name = z.string().max(256);
 
 /**
- * The id of a switchover. pgcm uses this id in names that it creates in other programs, so only safe characters are
- * allowed.
+ * The id of a switchover. It becomes part of object names in the cluster manager, so only safe characters are allowed.
  */
 const switchover = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/);
 
@@ -104,10 +103,10 @@ export const rejoinResponse = z.object({
 
 export const anything = z.object({});
 
-/** If a call is for a member on another host, its metadata contains the name of this member under this key. */
+/** The gRPC metadata key that names the member that a call is for. It is set if that member is on another host. */
 export const MEMBER = 'pgcm-member';
 
-/** The field `mandate` of a request. Without a mandate, the request has no such field. */
+/** Builds the `mandate` field of a request. Omits the field if `sent` is undefined. */
 export function mandateMessage(sent: Mandate | undefined): { mandate?: object } {
   if (sent === undefined) return {};
   const { switchover: id, lockRevision, noRejoin = false } = sent;

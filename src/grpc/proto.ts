@@ -16,7 +16,7 @@ export function failoverService(): grpc.ServiceDefinition {
 
 function load(): grpc.ServiceDefinition {
   const definition = loadSync(packageFile('proto', 'failover.proto'), {
-    keepCase: true, // the rpcs and fields have lower-case names with underscores on the wire
+    keepCase: true, // keep the snake_case names from the .proto file
     longs: String,
     enums: String,
     defaults: true,
@@ -30,8 +30,8 @@ function load(): grpc.ServiceDefinition {
 
 /**
  * protobufjs generates code for each type of message when the first message of this type is sent or received. This
- * function generates all this code at the start, which takes 25 ms. Otherwise the first switchover would generate the
- * code while clients wait.
+ * function generates all this code up front, which takes 25 ms. Otherwise the first switchover would generate the code
+ * while clients wait.
  */
 function compile(definition: PackageDefinition): void {
   for (const type of Object.values(definition)) {

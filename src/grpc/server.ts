@@ -15,8 +15,8 @@ import { serverCredentials } from './access.js';
 
 export interface ApiServerOptions {
   /**
-   * host:port or unix:/path. An empty host means all addresses. Only the user that runs pgcm and the group of this user
-   * can reach the unix socket.
+   * host:port or unix:/path. An empty host means all addresses. The unix socket is accessible only to the user that
+   * runs pgcm and to that user's group.
    */
   readonly bindAddress: string;
   readonly access: ApiAccess;
@@ -28,7 +28,7 @@ export interface ApiServer extends Service {
   readonly listening: Promise<void>;
 }
 
-/** At shutdown, running calls are cancelled after this time. In ms. */
+/** How long a shutdown waits for running calls before it cancels them, in ms. */
 const SHUTDOWN_GRACE = 2_000;
 
 /** The maximum number of connections. The commands failover, status and cleanup need far fewer connections. */
@@ -40,7 +40,7 @@ const LIMITS: grpc.ServerOptions = {
   'grpc.max_concurrent_streams': 16,
 };
 
-/** Serves the failover API. Calls that `node` does not implement fail with `unsupported`. */
+/** Serves the failover API. If `node` does not implement a method, calls to it fail with the error `unsupported`. */
 export function apiServer(node: Partial<NodeService>, options: ApiServerOptions): ApiServer {
   let listens = (): void => undefined;
   const listening = new Promise<void>((resolve) => (listens = resolve));
@@ -90,7 +90,8 @@ function receiver(
     while ((await certificates.current.changed(undefined, signal)) !== 'aborted') {
       const old = injector;
       injector = server.createConnectionInjector(serverCredentials(certificates));
-      // Running calls on old connections continue. For the next call, a client has to open a new connection.
+      // Calls in progress can finish on their old connections. For the next call, a client has to open a new
+      // connection.
       old.destroy();
     }
   };
@@ -99,8 +100,8 @@ function receiver(
 }
 
 /**
- * Waits until the client has sent something, and then calls `receive`. The standbys connect ten times a second, only to
- * see whether this host answers. These connections need no gRPC session.
+ * Waits until the client has sent something, and then calls `receive`. The standbys connect ten times a second just to
+ * check that this host is up, and send nothing. These connections need no gRPC session.
  */
 function onFirstData(socket: Socket, receive: (socket: Socket) => void): void {
   const ignore = (): void => undefined;

@@ -4,8 +4,8 @@ import { tidyGrpcError } from '../util/grpc-error.js';
 
 /**
  * The gRPC status for each of our errors. Clients of pgsql-cluster-manager (the predecessor of pgcm) handle only two of
- * these statuses: DEADLINE_EXCEEDED from pause, and NOT_FOUND from migrate. Our own clients read the exact error code
- * from the response metadata (CODE_TRAILER).
+ * these statuses: DEADLINE_EXCEEDED from the `pause` call, and NOT_FOUND from the `migrate` call. Our own clients read
+ * the exact error code from the response metadata (CODE_TRAILER).
  */
 const toStatus: Readonly<Record<ErrorCode, grpc.status>> = {
   usage: grpc.status.INVALID_ARGUMENT,
@@ -37,8 +37,8 @@ export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
   const metadata = new grpc.Metadata();
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
-  // The message is shortened, because it is sent as a header. The cut may split a UTF-16 character, so replace any half
-  // character. Otherwise grpc-js would throw an exception that nobody can catch.
+  // Truncate the message, because it must fit into an HTTP/2 header. Truncating can split a UTF-16 surrogate pair, so
+  // replace any lone surrogate. Otherwise grpc-js would throw an exception that we cannot catch.
   const details = describeError(error)
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');
@@ -57,7 +57,7 @@ const fromStatus: Partial<Record<grpc.status, ErrorCode>> = {
   [grpc.status.PERMISSION_DENIED]: 'forbidden',
 };
 
-/** @param what the name of the call and the endpoint */
+/** @param what the prefix for the error message: which call failed, and on which endpoint */
 export function fromServiceError(error: grpc.ServiceError, what: string): PgcmError {
   const [trailer] = error.metadata.get(CODE_TRAILER);
   const code = isErrorCode(trailer) ? trailer : (fromStatus[error.code] ?? 'internal');

@@ -7,7 +7,7 @@ import type { Service } from '../util/service-group.js';
 
 export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
-  /** The timeout for one answer (pgbouncer-timeout). */
+  /** How long to wait for each PgBouncer to answer (the pgbouncer-timeout option). */
   readonly timeout: Milliseconds;
   /** The time between two checks. By default 5 s. */
   readonly interval?: Milliseconds;
@@ -15,7 +15,7 @@ export interface BouncerWatchOptions {
 
 export type BouncerNews =
   | { readonly kind: 'unknown' }
-  /** `problems` has one text for each PgBouncer that did not answer. */
+  /** `problems` has one error message for each PgBouncer that did not answer. */
   | { readonly kind: 'asked'; readonly problems: readonly string[] };
 
 const INTERVAL: Milliseconds = 5_000;

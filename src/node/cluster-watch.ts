@@ -5,14 +5,14 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 
 /**
- * Remembers the newest view of the cluster (what the cluster manager shows). `addressOf` and `known` return only
- * addresses that the option route-allow permits.
+ * Remembers the newest view of the cluster (its state as reported by the cluster manager). `addressOf` and `known`
+ * return only addresses that the option route-allow permits.
  */
 export class ClusterWatch {
   readonly #manager: Pick<ClusterManager, 'follow'>;
   readonly #allows: (address: Address) => boolean;
   #newest: ViewAttempt | undefined;
-  /** The newest attempt that succeeded. */
+  /** The result of the last successful query to the cluster manager. */
   #seen: { readonly view: ClusterView; readonly began: Milliseconds } | undefined;
 
   /** @param allows whether clients may be sent to this address (route-allow) */

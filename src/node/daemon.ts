@@ -38,16 +38,16 @@ export interface SuperviseSurroundings {
     ReplicationManagerOptions,
     'store' | 'seen' | 'replication' | 'wanted' | 'strict'
   >;
-  /** A record in etcd lists who may be promoted. Returns the newest version that this node has ever seen. */
+  /** Returns the newest version of the entitlement record that this node has ever seen. */
   readonly recordSeen: NodeService['recordSeen'];
   readonly evidence: RejoinParts['evidence'];
   readonly log: Log;
   readonly vitals: Vitals;
-  /** route-allow */
+  /** Whether the option `route-allow` permits this address. */
   readonly allows: (address: Address) => boolean;
-  /** postgres-data-dir */
+  /** The option `postgres-data-dir`. */
   readonly dataDirectory: string;
-  /** host-key-update-retry-interval */
+  /** The option `host-key-update-retry-interval`. */
   readonly retryInterval: Milliseconds;
   readonly etcdTimeout: Milliseconds;
   readonly postgresTimeout: Milliseconds;
@@ -55,7 +55,7 @@ export interface SuperviseSurroundings {
 }
 
 export interface SuperviseDaemon extends Publishing {
-  /** The failover API. */
+  /** The API that `pgcm failover` calls on this node. */
   readonly node: NodeService;
   readonly keeper: PauseManager;
   readonly janitor: Janitor;
@@ -72,11 +72,11 @@ interface Publishing {
 
 /**
  * How long a CHECKPOINT may take. ReplicationManager, which manages the synchronous standbys, may have to wait for a
- * CHECKPOINT. So the watchdog gives it this much extra time.
+ * CHECKPOINT. So its loop gets this much extra time before it counts as stuck.
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 
-/** Connects the parts of supervise. Most parts are files in this folder. */
+/** Wires up the components of `pgcm supervise`. Most of them are defined in this folder. */
 export function superviseDaemon(outside: SuperviseSurroundings): SuperviseDaemon {
   const { manager, postgres, routes, lock, history, evidence, log, etcdTimeout } = outside;
   const localName = (signal: AbortSignal): Promise<string> => manager.localName(signal);

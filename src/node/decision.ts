@@ -4,7 +4,8 @@ import { monotonic } from '../util/clock.js';
 
 /**
  * The route is the address of the primary that is published in etcd. This type names the member that the route should
- * point to, or says why the route stays unchanged. `early`: the cluster manager might not show this primary yet.
+ * point to, or says why the route stays unchanged. If `early` is true, the cluster manager might not report this member
+ * as the primary yet.
  */
 export type Wanted =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
@@ -30,9 +31,9 @@ export const PRIMARY_HEAD_START: Milliseconds = 1_000;
  */
 const RECENT: Milliseconds = 500;
 
-/** PostgreSQL on this node. */
+/** What `pgcm supervise` has observed about the role of the local PostgreSQL. */
 export interface WatchedRole {
-  /** When supervise saw PostgreSQL change from a standby to a primary that accepts writes. */
+  /** When `pgcm supervise` saw PostgreSQL change from a standby to a primary that accepts writes. */
   readonly promotedSince: Milliseconds | undefined;
   /** Called when the cluster manager shows the promotion. From then on, only the cluster manager's view counts. */
   settle(): void;
@@ -46,7 +47,7 @@ export interface WatchedRecord {
   /** Whether the record exists. Without a record, pgcm itself never promotes a member. */
   readonly exists: boolean;
   /**
-   * Whether the record shows an unfinished promotion of this node, to the timeline that the local PostgreSQL now has.
+   * True if the record says that this node is being promoted, and the local PostgreSQL is already on the new timeline.
    * Normally, `confirmsUs` becomes true a moment later.
    */
   readonly claimedByUs: boolean;
@@ -58,8 +59,8 @@ export interface WatchedRecord {
 }
 
 /**
- * What supervise itself knows about a promotion on this node. pgcm uses this knowledge until the cluster manager shows
- * the promotion.
+ * What `pgcm supervise` knows first-hand about a promotion on this node. It relies on this until the cluster manager
+ * reports the promotion.
  */
 export class OwnPromotion {
   readonly #role: WatchedRole;
@@ -72,7 +73,7 @@ export class OwnPromotion {
 
   /**
    * Whether PostgreSQL was just promoted, and the entitlement record names this node as the primary. The record takes
-   * precedence over the cluster manager's view, which can be outdated. See 0008-early-publishing.md.
+   * precedence over the cluster manager's view, which can be outdated. See docs/decisions/0008-early-publishing.md.
    */
   get isConfirmed(): boolean {
     return this.#role.promotedSince !== undefined && this.#record.confirmsUs;
@@ -98,15 +99,15 @@ export class OwnPromotion {
   wanted(topology: Topology, began: Milliseconds, local: string): Wanted {
     const since = this.#role.promotedSince;
     const { primary } = topology;
-    // A view that was requested before the promotion does not prove the promotion. Such a view may date from an earlier
-    // time when this node was also the primary.
+    // Only a view that was requested after the promotion can confirm it. An older view may be left over from the
+    // previous time that this node was the primary.
     const isLater = since !== undefined && began >= since;
     const isShown = primary.kind === 'one' && primary.name === local;
     if (this.isConfirmed && !(isShown && isLater)) return { kind: 'primary', name: local, early: true };
     const promotedHere = since !== undefined && (isLater || monotonic() - began <= RECENT);
     const wanted = wantedPrimary(topology, local, { promotedHere });
-    // The cluster manager shows the promotion now. From now on, only the view of the cluster manager counts.
-    // Otherwise pgcm could publish this node even after PostgreSQL on this node was stopped.
+    // Once the cluster manager reports the promotion, trust only its view.
+    // Otherwise pgcm could publish this node as the primary even after its PostgreSQL has stopped.
     if (isShown && isLater && wanted.kind === 'primary') this.#role.settle();
     return wanted;
   }
@@ -120,8 +121,7 @@ export class OwnPromotion {
  * this node has quorum, and no other member can be a primary. So every other member must be a standby, stopped, or
  * offline and clean. Offline and clean means that the node was shut down or fenced.
  *
- * @param role `promotedHere`: supervise has seen the promotion of PostgreSQL on this node, and the view is recent
- * enough
+ * @param role `promotedHere` is true if `pgcm supervise` saw the local promotion and the view is recent enough
  */
 export function wantedPrimary(
   topology: Topology,

@@ -27,9 +27,9 @@ const INTERVAL: Milliseconds = 15_000;
 const INTEREST: Milliseconds = 600_000;
 
 /**
- * Counts finished switchovers for the metrics. The failover command itself ends too early to be scraped, and old
- * reports are deleted from the history in etcd. So each `pgcm supervise` counts all switchovers that end after the
- * first scrape of its metrics.
+ * Counts finished switchovers for the metrics. `pgcm failover` exits too soon to be scraped, but it adds a report to
+ * the switchover history in etcd. The size of the history cannot serve as a counter, because old reports are deleted.
+ * So each `pgcm supervise` counts the new reports itself, starting at its first scrape.
  */
 export class HistoryWatch implements Service {
   readonly name = 'history-watch';
@@ -45,7 +45,8 @@ export class HistoryWatch implements Service {
   }
 
   /**
-   * The report of the newest switchover. Undefined: there is no report, or this process has not read the history yet.
+   * The report of the newest switchover. It is undefined if there is no report, or if this process has not read the
+   * history yet.
    */
   get last(): SwitchoverReport | undefined {
     return this.#last;
@@ -87,14 +88,14 @@ export class HistoryWatch implements Service {
       log.warn(
         events.historyError,
         { error },
-        'could not read the history: the metrics of switchovers are outdated',
+        'could not read the history, so the switchover metrics are stale',
       );
     }
   }
 
   /**
-   * Another version of pgcm may have written the report, with an outcome that is not known here. Such an outcome is
-   * counted as `unexpected`, so that it does not become a new label.
+   * A report from another version of pgcm may have an outcome that this version does not know. Such an outcome is
+   * counted as `unexpected`, so that it does not add a label value to the metric.
    */
   #count({ outcome }: SwitchoverReport): void {
     const known = (switchoverOutcomes as readonly string[]).includes(outcome);

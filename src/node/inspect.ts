@@ -24,7 +24,7 @@ export interface NodeParts {
 
 export type NodePostgres = Omit<Postgres, 'replication' | 'dataDirectory'>;
 
-/** The parts that a health check or an inspection queries. On a host without PostgreSQL, `postgres` is missing. */
+/** The parts queried by `checkHealth` and `inspectNode`. On a host without PostgreSQL, `postgres` is missing. */
 type AskedParts = Omit<NodeParts, 'postgres'> & Partial<Pick<NodeParts, 'postgres'>>;
 
 /**
@@ -35,8 +35,8 @@ const HEALTH_TIMEOUT: Milliseconds = 10_000;
 const INSPECTION_TIMEOUT: Milliseconds = 30_000;
 
 /**
- * pgcm may reuse the cluster manager's last view of the cluster for this long. A new view may require running a
- * command-line tool, which is slow on a busy host.
+ * How long pgcm caches the cluster state reported by the cluster manager. Refreshing it can mean running a command-line
+ * tool, which is slow on a busy host.
  */
 export const RECENT: Milliseconds = 1_500;
 
@@ -84,8 +84,9 @@ async function check(part: string, signal: AbortSignal, ask: Ask): Promise<PartH
 }
 
 /**
- * Asks all parts at the same time. If a part fails, the result contains its error.
- * @param questions lets simultaneous callers share the same answers
+ * Collects the facts for the pre-switchover checks from all parts in parallel. If a part fails, the result contains its
+ * error.
+ * @param questions deduplicates queries, so that concurrent callers share one result
  */
 export async function inspectNode(
   { manager, postgres, bouncers }: AskedParts,

@@ -10,7 +10,7 @@ import { LogOnce } from '../util/log-once.js';
 import type { Service } from '../util/service-group.js';
 
 /**
- * The id that pgcm uses if a client sends a request without a switchover id. The failover command of
+ * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of
  * pgsql-cluster-manager (the predecessor of pgcm) is such a client.
  */
 export const UNNAMED = 'unnamed';
@@ -21,7 +21,7 @@ export interface JanitorOptions {
   readonly log: Log;
   /** The timeout for one request to etcd. */
   readonly etcdTimeout: Milliseconds;
-  /** The time between two checks. By default 15 s. */
+  /** How often to check for move requests that dead switchovers have left behind. The default is 15 s. */
   readonly interval?: Milliseconds;
 }
 
@@ -47,8 +47,8 @@ export class Janitor implements Service {
   }
 
   /**
-   * How many requests are left in the cluster manager, according to the last successful check. `at`: when this check
-   * began.
+   * The result of the last successful check. `moves` is the number of move requests still in the cluster manager, and
+   * `at` is the time when the check began.
    */
   get seen(): { readonly moves: number; readonly at: Milliseconds } | undefined {
     return this.#seen;

@@ -12,7 +12,7 @@ export interface Keeper {
 }
 
 export interface LocalBouncersOptions {
-  /** The `pgcm proxy` on this node, through its control socket. */
+  /** A client for the control socket of this node's `pgcm proxy`. */
   readonly proxy: Pick<NodeApi, 'healthCheck' | 'pause' | 'resume'>;
   readonly keeper: Keeper;
   readonly bouncers: readonly Bouncer[];
@@ -42,14 +42,14 @@ export class LocalBouncers {
     return this.#options.primary();
   }
 
-  /** @throws PgcmError `timed-out` if a transaction stayed open. Then nothing is paused. */
+  /** @throws PgcmError `timed-out` if a transaction stayed open. In that case, no PgBouncer stays paused. */
   async pause(order: PauseOrder, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     const done = await asked(() => proxy.pause(order, undefined, signal));
     if (!done) await keeper.pause(order, this.primary, signal);
   }
 
-  /** @throws PgcmError `refused` if the PgBouncers do not use the target as the primary within `timeout` */
+  /** @throws PgcmError `refused` if the PgBouncers do not point to `target` within `timeout` */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     // If supervise paused the clients before the proxy was started, supervise has to end this pause itself. Otherwise
@@ -71,7 +71,7 @@ export class LocalBouncers {
 }
 
 /**
- * Asks the proxy. Throws if the proxy is frozen or refuses, because then supervise must not act instead of the proxy.
+ * Sends a request to the proxy. Throws if the proxy hangs or refuses: supervise must not bypass it in these cases.
  * @returns false if no proxy listens, or if the proxy cannot reach PgBouncer. The error code is `unavailable` in both
  * cases. Then supervise tries to reach PgBouncer itself. If this fails too, supervise reports the error.
  */

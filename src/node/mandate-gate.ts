@@ -9,8 +9,8 @@ const GOOD_FOR: Milliseconds = 1_000;
 /** The result of a successful check: a moment ago, the failover lock allowed the request. */
 export interface Granted {
   /**
-   * Call this right before the action. If the last read of the failover lock is old, this function reads the lock
-   * again, because this process may have been frozen in the meantime.
+   * Call this right before the action. It reads the failover lock again if the last read is older than GOOD_FOR, for
+   * example because this process was frozen.
    * @throws PgcmError `lock-lost`, `unavailable`, `timed-out`
    */
   stillGood(): Promise<void>;
@@ -44,15 +44,15 @@ export class MandateGate {
     let began = await this.#read(whom, signal);
     return {
       stillGood: async () => {
-        // If etcd always answers too late, this loop continues until the caller gives up.
+        // If every read takes longer than GOOD_FOR, this loop continues until the caller gives up.
         while (monotonic() - began > GOOD_FOR) began = await this.#read(whom, signal);
       },
     };
   }
 
   /**
-   * @returns when the read began. The time of the answer does not count, because the lock may be lost right after etcd
-   * has read it.
+   * @returns when the read began. The arrival time of the response would be unsafe, because the lock can be lost while
+   * the response is in transit.
    */
   async #read(whom: OnBehalfOf, signal: AbortSignal): Promise<Milliseconds> {
     const began = monotonic();

@@ -14,13 +14,13 @@ export interface MemberPostgresOptions {
   readonly members: Pick<RemoteMembers, 'probe' | 'inspect'>;
   /** @throws PgcmError if the address is not known or not allowed */
   readonly address: () => Address;
-  /** Undefined: pgcm has no login for PostgreSQL. */
+  /** Returns an SQL client for a server. This option is undefined if pgcm has no PostgreSQL credentials. */
   readonly sql: ((address: Address, port: number) => Sql) | undefined;
 }
 
 /**
- * The PostgreSQL of a member on another host. pgcm asks the cluster manager about this PostgreSQL, and uses SQL only
- * where that is necessary.
+ * The PostgreSQL of a member on another host. Its state comes from the cluster manager. pgcm uses SQL only to list open
+ * transactions, run checkpoints and terminate sessions.
  */
 export class MemberPostgres implements Omit<Postgres, 'replication' | 'dataDirectory'> {
   readonly #options: MemberPostgresOptions;

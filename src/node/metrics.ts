@@ -18,7 +18,7 @@ export interface SuperviseMetricsSources {
   readonly janitor: Pick<Janitor, 'seen'>;
   readonly history: Pick<HistoryWatch, 'outcomes' | 'last'>;
   readonly replication: Pick<ReplicationManager, 'known' | 'manages' | 'held'>;
-  /** max-replica-lag */
+  /** The option `max-replica-lag`. */
   readonly mostLag: number;
 }
 
@@ -65,13 +65,18 @@ function ofNode({ answers, postgres, mostLag }: SuperviseMetricsSources): readon
   const replication = (): { receiving: boolean; lag: number | undefined } | undefined =>
     postgres.replication.kind === 'known' ? postgres.replication.replication : undefined;
   return [
-    gaugeBy('check', 'pgcm_check_ok', 'What the health checks answer now: 1 for 200, 0 for 503.', () => [
-      ['primary', answers.primary().ok],
-      ['replica', answers.replica(mostLag).ok],
-      ['sync', answers.sync(mostLag).ok],
-      ['read-only', answers.readOnly(mostLag).ok],
-      ['ready', answers.ready().ok],
-    ]),
+    gaugeBy(
+      'check',
+      'pgcm_check_ok',
+      'The result of each health check: 1 for HTTP 200, 0 for HTTP 503.',
+      () => [
+        ['primary', answers.primary().ok],
+        ['replica', answers.replica(mostLag).ok],
+        ['sync', answers.sync(mostLag).ok],
+        ['read-only', answers.readOnly(mostLag).ok],
+        ['ready', answers.ready().ok],
+      ],
+    ),
     gauge(
       'pgcm_postgres_up',
       'Whether PostgreSQL on this node answered the last check.',
@@ -79,7 +84,7 @@ function ofNode({ answers, postgres, mostLag }: SuperviseMetricsSources): readon
     ),
     gauge(
       'pgcm_postgres_in_recovery',
-      'Whether PostgreSQL on this node is in recovery, like every standby. Missing if PostgreSQL does not answer.',
+      'Whether PostgreSQL on this node is in recovery (1 on a standby). Missing if PostgreSQL does not answer.',
       () => (postgres.role.kind === 'answered' ? postgres.role.inRecovery : undefined),
     ),
     gauge(
@@ -99,7 +104,7 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
   return [
     gauge(
       'pgcm_entitled_members',
-      'Members that may be promoted, including the primary. Missing if there is no record of who may be promoted.',
+      'Members that may be promoted, including the primary. Missing if etcd has no entitlement record.',
       () => (replication.known?.kind === 'record' ? replication.known.record.entitled.size : undefined),
     ),
     gauge(
@@ -109,7 +114,7 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
     ),
     counter(
       'pgcm_replication_barrier_seconds_total',
-      'The total time that commits on this node have waited while pgcm added a standby to the members that may be promoted.',
+      'Total time that commits on this node were blocked while pgcm was making a standby eligible for promotion.',
       () => replication.held / 1_000,
     ),
   ];
@@ -122,13 +127,13 @@ function ofSwitchovers({
   return [
     gauge(
       'pgcm_move_constraints',
-      'How many requests of pgcm to move the primary are in the cluster manager. Without a running switchover, this is normally 0.',
+      'Requests to move the primary that pgcm has placed in the cluster manager and not removed yet. Normally 0 outside a switchover.',
       () => janitor.seen?.moves,
     ),
     counterBy(
       'outcome',
       'pgcm_switchovers_total',
-      'Switchovers that ended since the first scrape. On every host, pgcm supervise counts all switchovers of the cluster.',
+      'Switchovers that ended since the first scrape. Each host counts the switchovers of the whole cluster.',
       () => [...history.outcomes],
     ),
     gauge(

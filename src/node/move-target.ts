@@ -47,9 +47,9 @@ function describeMember({ name, role, syncState, online, unclean, barred }: Memb
 }
 
 /**
- * Verifies that the standby is synchronous now. The information from the cluster manager can be some seconds old. So
- * this function uses `senders`, the list of standbys from PostgreSQL on the primary. In this list, it finds the standby
- * by its name (application_name) or by its address.
+ * Verifies that the standby is synchronous now. The information from the cluster manager can be a few seconds old. So
+ * this function checks `senders`, the rows of pg_stat_replication on the primary. It matches the standby by
+ * application_name or by address.
  * @throws PgcmError `no-sync-standby`
  */
 export function requireStreamingSync(name: string, address: Address, senders: readonly WalSender[]): void {

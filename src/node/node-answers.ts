@@ -25,13 +25,13 @@ export interface NodeKnowledge {
 }
 
 /**
- * The health checks of this node for a load balancer. They use only what PostgreSQL and the cluster manager answered in
- * the last two seconds. If the state is not known, the answer is no. It is better to turn a client away than to send it
- * to an old primary.
+ * Answers a load balancer's health checks for this node. The checks use only what PostgreSQL and the cluster manager
+ * answered in the last two seconds. If the state is unknown, the check fails. It is better to turn a client away than
+ * to send it to an old primary.
  *
  * The two-second limit does not apply to the route (the address of the primary in etcd). The last known route is used
  * even if etcd has not answered for a long time. So an outage of etcd does not stop the clients. This is safe: no other
- * node can be primary while the cluster manager has quorum here and shows this node as the primary.
+ * node can be primary while the cluster manager on this node has quorum and reports this node as the primary.
  */
 export class NodeAnswers {
   readonly #known: NodeKnowledge;
@@ -51,7 +51,7 @@ export class NodeAnswers {
     if (published?.kind !== 'route') return no('no route is published');
     const { route } = published;
     if (route.address !== address)
-      return no(`the published route leads to ${route.address}, not to ${address}`);
+      return no(`the published route points to ${route.address}, not to ${address}`);
     return yes(`primary at ${address}, published with revision ${route.revision}`);
   }
 
@@ -62,7 +62,7 @@ export class NodeAnswers {
     const { replication: news } = this.#known.postgres;
     if (news.kind === 'unknown') return no(`it is not known whether this standby receives WAL: ${news.why}`);
     const age = monotonic() - news.at;
-    if (age > OLDEST_HEARD) return no(`this standby last reported ${shown(age)} ago whether it receives WAL`);
+    if (age > OLDEST_HEARD) return no(`this standby last reported its replication state ${shown(age)} ago`);
     const { receiving, lag } = news.replication;
     if (!receiving) return no('a standby that receives no WAL now');
     if (lag === undefined) return no('a standby whose lag is not known yet');
@@ -106,7 +106,7 @@ export class NodeAnswers {
 
   /**
    * Checks the role of PostgreSQL on this node, and whether the cluster manager has quorum.
-   * @param standby the expected role. True: standby. False: primary
+   * @param standby true if the node should be a standby, false if it should be the primary
    * @returns what is wrong, or undefined
    */
   #whyNot(standby: boolean): string | undefined {
@@ -156,7 +156,7 @@ export function clusterReady(
   return noQuorum === undefined ? yes(`ready: the primary is ${published.route.address}`) : no(noQuorum);
 }
 
-/** Without quorum, the other nodes may have promoted another primary. */
+/** If this node has lost quorum, the other nodes may have promoted another primary. */
 function whyNoQuorum(cluster: Pick<ClusterWatch, 'recent'>): string | undefined {
   const look = cluster.recent(OLDEST_HEARD)?.topology;
   if (look === undefined) return `the cluster manager did not answer in the last ${shown(OLDEST_HEARD)}`;

@@ -49,8 +49,8 @@ export interface PromotionWatch {
 }
 
 /**
- * The failover API of this node. Before a method changes anything, it checks the failover lock in etcd. `mandate`
- * identifies the switchover that makes the call.
+ * The API that `pgcm failover` calls on this node. Before a method changes anything, it checks the failover lock in
+ * etcd. `mandate` identifies the switchover that makes the call.
  */
 export class SuperviseNode implements NodeService {
   readonly #parts: SuperviseParts;
@@ -62,15 +62,15 @@ export class SuperviseNode implements NodeService {
   }
 
   /**
-   * Also logs why a part is unhealthy, because the caller may be pgcm's predecessor pgsql-cluster-manager, which does
-   * not show the reason.
+   * If a component is unhealthy, the reason is logged as well as returned. The caller may be pgsql-cluster-manager
+   * (pgcm's predecessor), which does not display the reason.
    */
   async healthCheck(signal: AbortSignal): Promise<NodeHealth> {
     const health = await checkHealth(this.#parts, signal);
     if (health.healthy) this.#problems.settle('health');
     for (const { part, healthy, message } of health.parts) {
       if (healthy || !this.#problems.isNew('health', `${part}: ${message}`)) continue;
-      const text = 'a health check was answered with UNHEALTHY';
+      const text = 'this node reported UNHEALTHY in a health check';
       this.#parts.log.warn(events.unhealthy, { part, error: message }, text);
     }
     return health;
@@ -129,7 +129,7 @@ export class SuperviseNode implements NodeService {
       'asking the cluster manager to move the primary',
     );
     await granted.stillGood();
-    // The request for a checkpoint also calls `onPrepared`. But the switchover may have skipped that request, or
+    // Normally checkpoint() has already called `onPrepared`. But the switchover may have skipped the checkpoint, or
     // supervise may have been restarted since then.
     if (isHere && mandate !== undefined) onPrepared(mandate);
     if (isHere) onDemotion();
@@ -137,7 +137,7 @@ export class SuperviseNode implements NodeService {
     return target;
   }
 
-  /** Chooses a member that can safely be promoted now. `isHere`: the current primary is on this node. */
+  /** Chooses a member that can safely be promoted now. `isHere` is true if the current primary is on this node. */
   async #target(
     member: string | undefined,
     signal: AbortSignal,
@@ -154,7 +154,8 @@ export class SuperviseNode implements NodeService {
     const { name } = moveTarget(view.topology, member);
     const address = cluster.addressOf(name, view);
     const isHere = isPrimary(local, view.topology);
-    // Skip this check if asynchronous targets are allowed. Then `manager.switchover` waits for the target to catch up.
+    // The target must be a streaming synchronous standby, unless asynchronous targets are allowed. In that case,
+    // `manager.switchover` waits for the target to catch up.
     if (isHere && view.topology.asyncTargets !== true) {
       requireStreamingSync(name, address, await postgres.senders(signal));
     }

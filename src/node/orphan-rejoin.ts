@@ -32,11 +32,11 @@ export interface OrphanRejoinOptions {
 }
 
 const INTERVAL: Milliseconds = 5_000;
-/** The cluster manager's last answer is used to find the new primary only if it is at most this old. */
+/** The maximum age of the cached cluster state in which the new primary is looked up. */
 const RECENT: Milliseconds = 5_000;
 /** How long PostgreSQL may take to start as a standby. */
 const REJOIN_TIMEOUT: Milliseconds = 30_000;
-/** After the failover lock has become free, this class tries for this long to restart the old primary. */
+/** How long to keep trying to restart the old primary after the failover lock is released. */
 const GIVE_UP_AFTER: Milliseconds = 120_000;
 
 /** A switchover that moves the primary away from this node. */
@@ -47,9 +47,9 @@ interface Served {
 }
 
 /**
- * Starts the old primary as a standby if the switchover command died before that step. Otherwise PostgreSQL on this
- * node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data did not
- * diverge.
+ * Starts the old primary as a standby if `pgcm failover` died before it could do so. Otherwise PostgreSQL on this node
+ * would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has not diverged
+ * from the new primary.
  *
  * This class learns of a switchover when that switchover asks this node for a checkpoint, or to move the primary.
  */
@@ -87,7 +87,7 @@ export class OrphanRejoin implements Service {
     }
   }
 
-  /** @returns whether nothing is left to do for this switchover */
+  /** @returns true if this switchover needs no further action */
   async #check(served: Served, signal: AbortSignal): Promise<boolean> {
     const { lock, history, etcdTimeout } = this.#options;
     const bounded = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>

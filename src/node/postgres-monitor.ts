@@ -15,7 +15,7 @@ import { WakeUp } from '../util/wake-up.js';
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
   readonly manager: Pick<ClusterManager, 'dataDirectory'>;
-  /** postgres-data-dir, or empty. */
+  /** The option postgres-data-dir, or an empty string if it is not set. */
   readonly dataDirectory: string;
   readonly log: Log;
   readonly onChange: () => void;
@@ -25,26 +25,26 @@ export interface PostgresMonitorOptions {
   readonly onLost?: () => void;
 }
 
-/** The last answer of PostgreSQL, or why there is none. `at`: when PostgreSQL was asked. */
+/** The last answer of PostgreSQL, or why there is none. `at` is the time of the query. */
 export type RoleNews =
   | { readonly kind: 'never-asked' }
   | { readonly kind: 'answered'; readonly inRecovery: boolean; readonly at: Milliseconds }
   | { readonly kind: 'silent'; readonly why: string };
 
-/** The replication state of the standby on this node, or why it is not known. `at`: when PostgreSQL was asked. */
+/** The replication state of the standby on this node, or why it is not known. `at` is the time of the query. */
 export type ReplicaNews =
   | { readonly kind: 'unknown'; readonly why: string }
   | { readonly kind: 'known'; readonly replication: Replication; readonly at: Milliseconds };
 
 const INTERVAL: Milliseconds = 250;
 
-/** While a promotion is expected, clients wait for the result. So the monitor checks more often. */
+/** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
 const EXPECTING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 10,
   span: 60_000,
 };
 
-/** The health checks need an answer that is at most two seconds old. */
+/** How often to read the replication state. The health checks need a value that is at most two seconds old. */
 const REPLICATION_INTERVAL: Milliseconds = 500;
 
 /** After a role change, `#readFacts` waits this long, so that its queries do not slow down a promotion. */
@@ -68,8 +68,8 @@ export class PostgresMonitor implements Service {
   #checkReplicationAt: Milliseconds = 0;
   #answeredAt: Milliseconds | undefined;
   /**
-   * The timeline that PostgreSQL followed as a standby. Undefined: since the last promotion, supervise has not seen
-   * PostgreSQL as a standby.
+   * The timeline that PostgreSQL followed as a standby. It is undefined until the monitor sees PostgreSQL as a standby,
+   * and `settle()` clears it after a promotion.
    */
   #standbyTimeline: number | undefined;
   #promotedSince: Milliseconds | undefined;
@@ -102,12 +102,14 @@ export class PostgresMonitor implements Service {
     return this.#promotedSince;
   }
 
-  /** The timeline of the primary on this node. Undefined: PostgreSQL on this node is not a primary. */
+  /** The timeline of the primary on this node, or undefined if this node is not a primary. */
   get timeline(): number | undefined {
     return this.#inRecovery === false ? this.#timeline : undefined;
   }
 
-  /** Stays known while PostgreSQL is down. Undefined if PostgreSQL has not answered since supervise was started. */
+  /**
+   * The value is cached, so it is available while PostgreSQL is down. It is undefined until PostgreSQL first answers.
+   */
   get systemIdentifier(): string | undefined {
     return this.#systemIdentifier;
   }
@@ -117,7 +119,7 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Stays known while PostgreSQL is down.
+   * The path is cached, so it is available while PostgreSQL is down.
    * @throws PgcmError `unavailable` if postgres-data-dir is not set, and neither PostgreSQL nor the cluster manager has
    * reported the data directory
    */
@@ -139,8 +141,8 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Called when PostgreSQL is about to be promoted. Until the promotion, the monitor checks often, but for one minute
-   * at most.
+   * Called when PostgreSQL is about to be promoted. The monitor then polls faster until it sees the promotion, or for
+   * one minute at most.
    */
   expectPromotion(): void {
     this.#expectingUntil = monotonic() + EXPECTING.span;
@@ -177,7 +179,7 @@ export class PostgresMonitor implements Service {
       const took = monotonic() - began;
       await this.#checkReplication(signal);
       this.#options.onTurn?.();
-      // Frequent checks must not slow down the promotion that pgcm waits for.
+      // Back off if the check was slow, so that fast polling does not delay the promotion itself.
       const often = Math.min(INTERVAL, Math.max(EXPECTING.interval, 2 * took));
       // A failed check closes the connection, which would trigger another check at once. Skip that extra check.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
@@ -245,9 +247,9 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Reads the data directory and the system identifier, and reads them again after each change of the role. The data
-   * may have been replaced in between, for example by pg_basebackup. The other checks do not wait for these two values,
-   * because reading them takes longer.
+   * Reads the data directory and the system identifier, and reads them again after each role change. The data may have
+   * been replaced in between, for example by pg_basebackup. These queries are slower, so they run in their own loop and
+   * do not delay the other checks.
    */
   async #readFacts(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;

@@ -57,8 +57,8 @@ export interface PublisherOptions {
 /** An attempt to get a view of the cluster, and the published route that was known when the attempt began. */
 type Look = ViewAttempt & {
   /**
-   * A write succeeds only if the key in etcd has not changed since this reading. So an old view can never overwrite a
-   * newer route, even if this process was frozen for a long time.
+   * The route as it was known when the attempt began. A write succeeds only if its key in etcd has not changed since.
+   * So an old view can never overwrite a newer route, even if this process was frozen for a long time.
    */
   readonly before: RouteReading | undefined;
 };
@@ -73,15 +73,15 @@ export class Publisher implements Service {
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
   #publishedAt: Milliseconds | undefined;
   #newest: Look | undefined;
-  /** The newest attempt that succeeded. */
+  /** The latest successful attempt to get a view. */
   #seen: Look | undefined;
   readonly #decideAgain = new WakeUp();
   /**
-   * Increases when etcd reports a route, and when PostgreSQL changes its role. After each increase, a failed write is
-   * repeated immediately.
+   * Increases when etcd reports a route, and when PostgreSQL changes its role. If a failed write is waiting to be
+   * retried, an increase triggers the retry at once.
    */
   readonly #news = new Latest(0);
-  /** The role of PostgreSQL changed. Perhaps the route does not show this change yet. */
+  /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
   /**
    * The primary, if it is on another node and its address is not published yet. Normally, `pgcm supervise` on that node
@@ -106,7 +106,7 @@ export class Publisher implements Service {
     return this.#publishedAt;
   }
 
-  /** Undefined before the first view of the cluster. */
+  /** The name of this node. It is undefined until the first view of the cluster arrives. */
   get localName(): string | undefined {
     return this.#localName;
   }
@@ -197,7 +197,7 @@ export class Publisher implements Service {
   }
 
   /**
-   * Publishes the primary that one view shows.
+   * Publishes the address of the primary in the given view.
    * @returns whether the published route is right, as far as this process knows
    */
   async #turn(look: Look, signal: AbortSignal): Promise<boolean> {
@@ -253,7 +253,8 @@ export class Publisher implements Service {
     const { cluster, routes, writer, etcdTimeout, log } = this.#options;
     const address = cluster.addressOf(name);
     if (before === undefined) {
-      // The route was not read before this view, so it may be newer than the view. Read it, and wait for the next view.
+      // The route was still unknown when this view was taken, so the route may be newer than the view. Read the route,
+      // and wait for the next view.
       await this.#readAgain(before, signal);
       return false;
     }
@@ -299,8 +300,9 @@ export class Publisher implements Service {
   }
 
   /**
-   * Remembers the reading, unless the watch has reported another reading since `before`. That other reading may come
-   * from a later write by another process, and the watch would not report it again.
+   * Caches `reading`, but only if the cached route is still `before`. Otherwise the etcd watch has delivered a route in
+   * the meantime, possibly a newer one from another process. That route must be kept, because the watch will not
+   * deliver it again.
    */
   #rememberUnlessChanged(reading: RouteReading, before: RouteReading | undefined): void {
     if (this.published === before) this.#remember(reading);
@@ -309,7 +311,7 @@ export class Publisher implements Service {
   #remember(reading: RouteReading): void {
     const heardAt = monotonic();
     const { published } = this;
-    // The watch also reports what this process has written. Such a report is not new.
+    // The etcd watch also reports this process's own writes. They must not update the timestamp a second time.
     if (published?.kind !== reading.kind || revisionOf(published) !== revisionOf(reading)) {
       this.#publishedAt = heardAt;
     }
@@ -318,8 +320,8 @@ export class Publisher implements Service {
 
   /**
    * On the primary, `pgcm supervise` writes immediately. On the other nodes, it writes only if the route is still wrong
-   * after PRIMARY_HEAD_START. If supervise runs apart from the database hosts, every `pgcm supervise` writes
-   * immediately, and etcd accepts only the first write.
+   * after PRIMARY_HEAD_START. If `pgcm supervise` runs on separate hosts instead of the database hosts, every instance
+   * writes immediately, and etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;

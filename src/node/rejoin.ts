@@ -13,7 +13,7 @@ import { whyRejoinIsUnsafe, type UnsafeRejoin, type Evidence } from '../postgres
 export interface RejoinParts {
   readonly postgres: Pick<Postgres, 'inspect'>;
   readonly manager: Pick<ClusterManager, 'localName' | 'rejoin' | 'rejoinCommands' | 'builtIn'>;
-  /** @throws PgcmError if the directory is not known now */
+  /** @throws PgcmError if the data directory cannot be determined */
   readonly dataDirectory: (signal: AbortSignal) => Promise<string>;
   /** Reads the control file on this node, and the timeline history of the primary. @throws PgcmError if that fails */
   readonly evidence: (dataDirectory: string, primary: Located, signal: AbortSignal) => Promise<Evidence>;
@@ -44,8 +44,8 @@ export class Rejoin {
   }
 
   /**
-   * @param pass throws if the failover lock does not allow this rejoin. Called at the beginning, and right before the
-   * request to start PostgreSQL.
+   * @param pass a callback that checks the lock that `pgcm failover` takes in etcd, and throws if the rejoin must not
+   * proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
    * @throws PgcmError `lock-lost`, or `timed-out` if PostgreSQL does not stream in time
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {
@@ -63,7 +63,7 @@ export class Rejoin {
         return { kind: 'streaming', already: !isRequested };
       }
       if (state.kind === 'primary' && !isAutomatic) {
-        // Do not print any commands here. They would move away the data directory of a running server.
+        // Do not suggest repair commands: they rewind or replace the data directory, and this server is still running.
         const why =
           'the old primary still runs as a primary. Run pgcm status before you change anything on its host';
         return this.#refuse(order, why, []);
@@ -99,7 +99,7 @@ export class Rejoin {
 
   /**
    * Checks whether it is safe to start the old primary. Returns undefined if it is safe, and an UnsafeRejoin if it is
-   * not. Returns an error text if the check itself failed and can be repeated.
+   * not. Returns an error text if the check itself failed and can be retried.
    */
   async #examine(order: RejoinOrder, signal: AbortSignal): Promise<UnsafeRejoin | undefined | string> {
     const { dataDirectory, evidence } = this.#parts;
@@ -116,7 +116,7 @@ export class Rejoin {
     }
   }
 
-  /** @returns why the request failed, or undefined if it succeeded. It is safe to repeat a failed request. */
+  /** @returns why the request failed, or undefined if it succeeded. It is safe to retry a failed request. */
   async #requestStart({ primary }: RejoinOrder, signal: AbortSignal): Promise<string | undefined> {
     const { manager, log } = this.#parts;
     log.info(
@@ -138,7 +138,7 @@ export class Rejoin {
     return { kind: 'refused', why, commands };
   }
 
-  /** The commands for an administrator on this node. These commands are only for a PostgreSQL that is down. */
+  /** Returns the commands that an administrator can run to repair and start this node. PostgreSQL must be down. */
   async #commands(
     { primary }: RejoinOrder,
     remedy: UnsafeRejoin['remedy'],
@@ -159,7 +159,7 @@ export class Rejoin {
     const requested =
       this.#parts.manager.builtIn === undefined
         ? 'pgcm has asked the cluster manager to start PostgreSQL as a standby'
-        : 'pgcm supervise starts PostgreSQL as a standby without a request';
+        : 'pgcm supervise starts PostgreSQL as a standby automatically';
     const did = isRequested ? requested : 'pgcm has not asked the cluster manager to start PostgreSQL';
     return new PgcmError(
       'timed-out',
@@ -170,9 +170,9 @@ export class Rejoin {
 
 /**
  * Returns the commands that repair the data. Run them as root on this node. They do no harm if PostgreSQL has been
- * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. `mv` adds
- * the present time to the name of the old directory. Because of the option -T, `mv` never moves the old directory into
- * an existing directory.
+ * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. The old
+ * directory is renamed with a timestamp suffix. If a directory of that name exists, -T keeps `mv` from moving the old
+ * one into it.
  */
 function restore(remedy: UnsafeRejoin['remedy'], directory: string, { address }: Located): readonly string[] {
   if (remedy === 'rewind') {

@@ -40,7 +40,7 @@ export interface RemoteSurroundings extends Pick<
 }
 
 export interface RemoteDaemon {
-  /** The failover API. */
+  /** The failover API, which commands such as `pgcm failover` call. */
   readonly node: Partial<NodeService>;
   readonly cluster: ClusterWatch;
   readonly publisher: Publisher;
@@ -49,9 +49,9 @@ export interface RemoteDaemon {
 }
 
 /**
- * Connects the parts of `pgcm supervise` for a host without PostgreSQL. On such a host, `pgcm supervise` handles
- * requests for all members. Several hosts can run such a `pgcm supervise` at the same time. They need no leader: each
- * of them tries to publish the address of a new primary, and etcd accepts only the first write.
+ * Assembles `pgcm supervise` for a host without PostgreSQL. In this mode, it handles requests on behalf of all members.
+ * Several instances can run at the same time, on different hosts. They need no leader: each of them tries to publish
+ * the address of a new primary, and etcd accepts only the first write.
  */
 export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
   const { manager, routes, log, vitals, etcdTimeout, retryInterval } = outside;
@@ -77,8 +77,8 @@ export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
 }
 
 /**
- * If the members are on other hosts, supervise controls no PgBouncer. Each `pgcm proxy` pauses and resumes the clients
- * of its PgBouncer, even if the proxy runs on this host.
+ * If the members are on other hosts, `pgcm supervise` does not control any PgBouncer, not even a local one. Pausing and
+ * resuming clients is left to `pgcm proxy`.
  */
 const noBouncers: NodeParts['bouncers'] = {
   all: [],
@@ -88,7 +88,7 @@ const noBouncers: NodeParts['bouncers'] = {
   resume: () => Promise.resolve(),
 };
 
-/** The failover API of this process, and the same API for each member. */
+/** Serves the failover API. Requests about a specific member go to the object that `on(member)` returns. */
 class RemoteNodes implements Partial<NodeService> {
   readonly #outside: RemoteSurroundings;
   readonly #parts: Omit<NodeParts, 'postgres'>;
@@ -159,7 +159,10 @@ class RemoteNodes implements Partial<NodeService> {
     });
   }
 
-  /** Waits until the old primary streams. The cluster manager restarts it as a standby automatically. */
+  /**
+   * Waits until the old primary is streaming from the new one. The cluster manager restarts it as a standby
+   * automatically.
+   */
   async #untilStreaming(
     member: string,
     postgres: Pick<MemberPostgres, 'inspect'>,
@@ -198,7 +201,7 @@ function isStreaming(found: unknown): boolean {
 
 const PROMOTION_INTERVAL: Milliseconds = 20;
 
-/** Asks again every 20 ms until PostgreSQL is promoted, because clients wait for the result. */
+/** Polls PostgreSQL until it is promoted. The interval is only 20 ms, because clients are waiting. */
 async function untilPromoted(
   postgres: Pick<MemberPostgres, 'probe'>,
   ms: Milliseconds,

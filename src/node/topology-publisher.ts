@@ -22,7 +22,7 @@ export interface TopologyPublisherOptions {
   readonly cluster: Pick<ClusterWatch, 'known'>;
   readonly postgres: Pick<Postgres, 'senders' | 'inspect'>;
   readonly localName: (signal: AbortSignal) => Promise<string>;
-  /** True if the members are on other hosts, and this process handles requests for all of them. */
+  /** True in remote mode: this process is not tied to one member, and handles requests for all of them. */
   readonly isRemote?: boolean;
   /** PostgreSQL on this node. The timeline is only set while this PostgreSQL is the primary. */
   readonly local: { readonly systemIdentifier: string | undefined; readonly timeline: number | undefined };
@@ -37,7 +37,7 @@ export interface TopologyPublisherOptions {
  */
 const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 
-/** The time between two writes that change only the lag of standbys. */
+/** The minimum time between two writes to etcd when only the replication lag has changed. */
 const LAG_INTERVAL: Milliseconds = 10_000;
 
 /** Only with `isRemote`: a member's new state is published after it has lasted this long. */
@@ -45,10 +45,10 @@ const SETTLED_AFTER: Milliseconds = 1_500;
 
 /**
  * Writes the view of the cluster (the role, address and lag of each member) to etcd after each change. Normally, `pgcm
- * supervise` on the node of the primary does this. On another node, `pgcm supervise` publishes the view only if the
- * published primary has been wrong for some time. If the members are on other hosts, every `pgcm supervise` publishes
- * the view. A changed route (the address of the primary) is written in the same transaction as the view. Other changes
- * are written in a separate loop, so that a new route never waits for these changes.
+ * supervise` on the primary does this. The other nodes step in only if the published primary has been wrong for some
+ * time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A changed route (the address of the
+ * primary) is written in the same transaction as the view. Other changes are written in a separate loop, so that a new
+ * route never waits for them.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -65,7 +65,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** The last primary that the cluster manager showed. */
   #lastPrimary: string | undefined;
   #writtenAt: Milliseconds = 0;
-  /** Since when the member states in etcd are outdated. Used only if the members run on other hosts. */
+  /** When this process first saw that the member states in etcd were stale. Used only in remote mode. */
   #membersDifferSince: Milliseconds | undefined;
   /** When this process last corrected those states. */
   #membersWrittenAt: Milliseconds = -Infinity;
@@ -128,7 +128,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     }
   }
 
-  /** @param publish returns why nothing could be published. Undefined: there is no problem */
+  /** @param publish returns why nothing could be published, or undefined if there was no problem */
   async #attempt(publish: () => Promise<string | undefined>, signal: AbortSignal): Promise<void> {
     const error = await publish().catch(describeError);
     if (error === undefined) this.#problems.settle('topology');
@@ -224,7 +224,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     const { local, cluster } = this.#options;
     const systemIdentifier =
       topology.data?.systemIdentifier ?? local.systemIdentifier ?? this.#published?.systemIdentifier;
-    // `early` means that the cluster manager's view may be older than the promotion. So do not use its timeline.
+    // If `wanted.early` is set, `topology` may predate the promotion, so its timeline may be stale.
     const isEarly = wanted.kind === 'primary' && wanted.early;
     const seen = isEarly ? undefined : topology.data?.timeline;
     const timeline = seen ?? (await this.#timeline(wanted, signal));
@@ -247,7 +247,7 @@ export class TopologyPublisher implements Service, RouteWriter {
    */
   async #timeline(wanted: Wanted, signal: AbortSignal): Promise<number | undefined> {
     const { localName, local, postgres } = this.#options;
-    // Without a primary, the published timeline stays.
+    // While there is no primary, keep the published timeline.
     if (wanted.kind === 'keep') return this.#published?.timeline;
     if (wanted.name === (await localName(signal))) return local.timeline;
     const found = await postgres.inspect(signal).catch(() => undefined);

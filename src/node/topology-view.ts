@@ -7,13 +7,13 @@ export interface ViewParts {
   readonly systemIdentifier: string;
   readonly timeline: number;
   readonly topology: Topology;
-  /** The name of the primary. Undefined: no primary works now. */
+  /** The name of the primary, or undefined if there is no working primary. */
   readonly primary: string | undefined;
   readonly addressOf: (member: string) => string | undefined;
-  /** The walsenders of the primary. Empty: the primary was not asked. */
+  /** The walsenders of the primary. The list is empty if the primary was not queried. */
   readonly senders: readonly WalSender[];
   readonly previous: PublishedTopology | undefined;
-  /** RFC 3339. */
+  /** The current time, in RFC 3339 format. */
   readonly now: string;
 }
 
@@ -61,7 +61,9 @@ function rounded(bytes: number): number {
   return bytes < MEGABYTE ? 0 : 2 ** Math.ceil(Math.log2(bytes));
 }
 
-/** Compares two topologies. `lag`: only the lag of standbys is different. */
+/**
+ * Compares two topologies. Returns 'lag' if they differ only in replication lag, and 'more' for any other difference.
+ */
 export function difference(
   one: PublishedTopology,
   other: PublishedTopology | undefined,

@@ -13,15 +13,15 @@ export interface ConsoleOptions {
   readonly user: string;
   /** Empty if PgBouncer requires no password. */
   readonly password: string;
-  /** The name of the database that leads to the admin console: `pgbouncer`. */
+  /** The database name of the admin console: `pgbouncer`. */
   readonly database: string;
-  /** The time limit for a command, including the login (pgbouncer-timeout). For a PAUSE, it limits only the login. */
+  /** The time limit for a command, including the login (pgbouncer-timeout). For PAUSE, it covers only the login. */
   readonly timeout: Milliseconds;
 }
 
 export type Row = Record<string, unknown>;
 
-/** `/var/run/postgresql/.s.PGSQL.6432`, as PostgreSQL's clients build it from a folder and a port. */
+/** Builds the socket path the way libpq does, for example `/var/run/postgresql/.s.PGSQL.6432`. */
 export function socketPath({ socketDir, port }: ConsoleOptions): string {
   return `${socketDir}/.s.PGSQL.${port}`;
 }
@@ -41,7 +41,7 @@ export class ConsoleConnection {
   }
 
   /**
-   * @param what the first command, for messages
+   * @param what the command that the caller is about to send. Used only in error messages.
    * @throws PgcmError `unavailable`, `refused`, `timed-out`, `aborted`
    */
   static async open(options: ConsoleOptions, what: string, signal: AbortSignal): Promise<ConsoleConnection> {
@@ -66,7 +66,7 @@ export class ConsoleConnection {
   }
 
   /**
-   * Sends a command. If PgBouncer does not answer, closes the connection. Otherwise a late answer could be taken for
+   * Sends a command. If PgBouncer does not answer, closes the connection, so that a late answer cannot be mistaken for
    * the answer to the next command.
    */
   async ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
@@ -92,7 +92,7 @@ export class ConsoleConnection {
     }
   }
 
-  /** An idle connection does not keep the process alive. */
+  /** An idle connection does not keep the Node.js process alive. */
   set idle(idle: boolean) {
     if (idle) this.#socket.unref();
     else this.#socket.ref();
@@ -116,14 +116,14 @@ function clientOn(socket: Socket, options: ConsoleOptions): Client {
     port,
     user,
     database,
-    // Pass a function, because pg replaces an empty password by PGPASSWORD or by the content of ~/.pgpass.
+    // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
     password: () => password,
     // Ignore PGSSLMODE, because a unix socket has no TLS.
     ssl: false,
     application_name: 'pgcm',
     stream: () => socket,
   });
-  // Without a listener an error would end the process. The caller gets the error from the rejected promise.
+  // Without a listener, an error would crash the process. The caller gets the error from the rejected promise.
   client.on('error', () => undefined);
   return client;
 }
@@ -136,7 +136,7 @@ function consoleError(
   signal: AbortSignal,
 ): PgcmError {
   if (error instanceof PgcmError) return error;
-  // The connection was closed because of the signal. The error is only a consequence.
+  // Aborting closes the connection, so report the abort instead of the resulting connection error.
   if (signal.aborted) return abortError(signal, where);
   const text = describeError(error);
   const known = (code: ErrorCode, hint: string): PgcmError =>
@@ -163,8 +163,8 @@ function consoleError(
 }
 
 /**
- * An idle connection stays open for this time. During a pause, the connection is used four times a second. So the
- * connection stays open, and the RESUME needs no login. The connection must not stay open forever: since version 1.23,
+ * How long an idle connection stays open. During a pause, pgcm uses the connection four times a second, so it never
+ * times out, and RESUME does not need a new login. The connection must not stay open forever: since version 1.23,
  * PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
 const KEPT_FOR: Milliseconds = 1_000;
@@ -201,7 +201,7 @@ export class ConsoleClient {
         onSent();
         return await this.#on(kept, command, signal);
       } catch (error) {
-        // PgBouncer has just closed the connection. Every command can be repeated, so try again on a new connection.
+        // PgBouncer has just closed the connection. All commands are safe to retry, so use a new connection.
         if (kept.isOpen || !hasCode(error, 'unavailable')) throw error;
       }
     }

@@ -35,7 +35,7 @@ export class PgBouncer implements Bouncer {
   readonly name: string;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
-  /** The databases of the last PAUSE. `resume` begins with these databases, because their clients wait. */
+  /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
   /** Resolves when a failed PAUSE has been undone. */
   #undoing: Promise<unknown> = Promise.resolve();
@@ -93,8 +93,8 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Sends a PAUSE, but does not wait for open transactions. PgBouncer continues the PAUSE even after this connection
-   * was closed.
+   * Sends a PAUSE, but does not wait for open transactions. The PAUSE stays in effect after the admin connection is
+   * closed.
    */
   async #begin(command: string, signal: AbortSignal): Promise<void> {
     const enough = new AbortController();
@@ -148,8 +148,7 @@ export class PgBouncer implements Bouncer {
   }
 
   async set(name: string, value: string, signal: AbortSignal): Promise<void> {
-    // The settings that pgcm changes contain only these characters. This check keeps everything else out of the
-    // command.
+    // Guard against injection: allow only the characters that pgcm needs in setting names and values.
     if (!/^[a-z_]+$/.test(name) || !/^[\w.:, -]*$/.test(value)) {
       throw new PgcmError('internal', `PgBouncer at ${this.name}: cannot SET ${name} to ${value}`);
     }
@@ -157,9 +156,9 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Waits for a PAUSE that another client has begun. PgBouncer also answers "already paused" while that PAUSE still
-   * waits for transactions. The PAUSE is complete when sv_active and sv_tested are 0 in every row of SHOW POOLS.
-   * PgBouncer itself checks the same numbers.
+   * Waits for a PAUSE that another client has begun. The answer "already paused" is not enough, because that PAUSE may
+   * still be waiting for transactions. The PAUSE is complete when sv_active and sv_tested are 0 in every row of SHOW
+   * POOLS. PgBouncer itself checks the same numbers.
    */
   async #untilDrained(signal: AbortSignal): Promise<void> {
     for (;;) {
@@ -231,7 +230,7 @@ export class PgBouncer implements Bouncer {
     throw this.#invalid(`the answer should contain a number in the column ${column}, but contains "${text}"`);
   }
 
-  /** Undefined if the default pool mode applies. */
+  /** Returns undefined if the default pool mode applies. */
   #poolMode(row: Row): PoolMode | undefined {
     const text = this.#text(row, 'pool_mode');
     return text === 'session' || text === 'transaction' || text === 'statement' ? text : undefined;

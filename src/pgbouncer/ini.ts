@@ -20,8 +20,8 @@ export function leadsTo(ini: string, address: string): Leads {
 }
 
 /**
- * The databases whose `host=` has no value, or a list with an empty entry. For such a database, PgBouncer would connect
- * to the unix socket of its own machine, or read the next setting as a host.
+ * Finds the databases whose `host=` is empty or has an empty list entry, as in `host=a,,b`. For such a database,
+ * PgBouncer would connect to the unix socket of its own machine, or read the next setting as a host.
  */
 export function withoutHost(ini: string): readonly string[] {
   const found: string[] = [];

@@ -77,7 +77,7 @@ export class PgBouncerIni implements BouncerConfig {
 /** @throws PgcmError `bad-template` */
 function checkTemplate(template: Template, file: string): void {
   if (!template.usesHost) {
-    const why = 'the template does not use {{.Host}}, so no database would lead to the primary';
+    const why = 'the template does not use {{.Host}}, so no database would point to the primary';
     throw new PgcmError('bad-template', `${file}:1:1: ${why}`);
   }
   for (const view of sampleViews()) checkHosts(template.render(view), file);
@@ -88,16 +88,16 @@ function checkHosts(text: string, file: string): void {
   const [database] = withoutHost(text);
   if (database === undefined) return;
   const why =
-    `the database ${database} can get a host= without a value, for example while no standby is healthy. ` +
-    'Put the line of this database between {{#if NAME}} and {{/if}}. For NAME, write the name that the line uses, for ' +
+    `the database ${database} can end up with an empty host=, for example while no standby is healthy. ` +
+    'Put the line of this database between {{#if NAME}} and {{/if}}. NAME is the template variable in that line, for ' +
     'example Replicas';
   throw new PgcmError('bad-template', `${file}: ${why}`);
 }
 
 /**
- * Returns all databases that might point to the primary. pgcm uses this list until this process has written the file.
- * The list includes read-only databases, because they point to the primary if the file was last written while there was
- * no standby.
+ * Returns all databases that might point to the primary. This guess is used until this process first writes
+ * pgbouncer.ini. It includes the databases that normally point to standbys, because they can fall back to the primary
+ * when there is no standby.
  */
 function mayLead(template: Template): PauseScope {
   const { host, members } = sampleView();
@@ -109,7 +109,7 @@ function mayLead(template: Template): PauseScope {
 function scopeOf(all: readonly Leads[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
-  // If pgbouncer.ini contains no database that leads to the primary, the databases must be in an %include file. pgcm
+  // If pgbouncer.ini contains no database that points to the primary, the databases must be in an %include file. pgcm
   // does not read that file, so it pauses all databases.
   return names.size === 0 ? 'all' : [...names];
 }

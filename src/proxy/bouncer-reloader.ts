@@ -8,10 +8,10 @@ import { abortError, sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 
 const VERIFY_INTERVAL: Milliseconds = 20;
-/** PgBouncer needs only milliseconds for a RELOAD that it accepts. */
+/** How long to wait for a RELOAD to take effect. A successful RELOAD takes only milliseconds. */
 const VERIFY_LIMIT: Milliseconds = 1_000;
 
-/** The address of the primary (the route) that the config file contains. */
+/** The route (the primary's address) as it was written to PgBouncer's config file. */
 export interface WrittenRoute {
   readonly address: Address;
   readonly leads: Leads;
@@ -19,14 +19,16 @@ export interface WrittenRoute {
   readonly version: number;
 }
 
-/** Called after each RELOAD that succeeded, because a RELOAD undoes every SET on the console. */
+/**
+ * RELOAD undoes all SET commands from the admin console. This hook runs after each successful RELOAD to reapply them.
+ */
 export type AfterReload = (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
 
 export class BouncerReloader {
   readonly bouncer: Bouncer;
   /**
-   * The version of the file at the last RELOAD. Undefined after a start, because the previous process of pgcm may have
-   * written the file without a successful RELOAD.
+   * The version of the config file at the last RELOAD. It starts as undefined to force a first RELOAD, because the
+   * previous pgcm process may have written the file without reloading PgBouncer.
    */
   #version: number | undefined;
   readonly #afterReload: AfterReload | undefined;
@@ -37,8 +39,8 @@ export class BouncerReloader {
   }
 
   /**
-   * @returns a description of the first difference between PgBouncer's databases and the config file; undefined: there
-   *   is no difference
+   * @returns a description of the first difference between PgBouncer's databases and the config file, or undefined if
+   * they match
    * @throws the same PgcmErrors as Bouncer
    */
   async check({ leads, address }: WrittenRoute, signal: AbortSignal): Promise<string | undefined> {
@@ -86,7 +88,7 @@ export class BouncerReloader {
 
 /**
  * Compares the config file with the databases that a PgBouncer shows.
- * @returns the first difference, in words; undefined: there is no difference
+ * @returns a description of the first difference, or undefined if they match
  */
 export function findMismatch(
   databases: readonly BouncerDatabase[],
@@ -96,19 +98,19 @@ export function findMismatch(
   for (const [name, host] of leads.databases) {
     const shown = databases.find((database) => database.name === name);
     if (shown === undefined) return `it has no database ${name}`;
-    if (shown.host !== host) return `its database ${name} leads to ${describeHost(shown)}`;
+    if (shown.host !== host) return `its database ${name} points to ${describeHost(shown)}`;
   }
   if (leads.otherwise !== undefined) {
-    // When a client asks for a database without an entry, PgBouncer creates this database from the entry `*`. PgBouncer
-    // does not show the database before that.
+    // When a client asks for a database without an entry, PgBouncer creates this database from the entry `*`. Until
+    // then, SHOW DATABASES does not list it.
     const wrong = databases.find(({ name, host }) => !leads.named.has(name) && host !== leads.otherwise);
-    return wrong && `its database ${wrong.name}, created from the entry *, leads to ${describeHost(wrong)}`;
+    return wrong && `its database ${wrong.name}, created from the entry *, points to ${describeHost(wrong)}`;
   }
   if (leads.databases.size > 0) return undefined;
-  // The config file has no entry that points to the primary. So the entry must be in an %include file. pgcm does not
-  // read that file. Instead, it looks for the primary in all databases of PgBouncer.
+  // No database in the config file itself points to the primary, so assume that an %include file defines one. pgcm does
+  // not read included files. Instead, it checks that at least one row of SHOW DATABASES points to the primary.
   const found = databases.some(({ host }) => host?.split(',').includes(address) === true);
-  return found ? undefined : 'none of its databases leads to the primary';
+  return found ? undefined : 'none of its databases points to the primary';
 }
 
 function describeHost({ host }: BouncerDatabase): string {

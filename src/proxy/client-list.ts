@@ -20,19 +20,19 @@ export interface ClientListOptions {
   /** The user with which pgcm controls PgBouncer. */
   readonly admin: ClientRole;
   readonly bouncers: readonly Bouncer[];
-  /** The address of the primary. Undefined: not known. */
+  /** The address of the primary, or undefined if it is unknown. */
   readonly primary: () => Address | undefined;
   /** Asks the primary for the roles of the clients. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
-  /** Called after each RELOAD that succeeded, because a RELOAD undoes every SET on the console. */
+  /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets them. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
   readonly log: Log;
 }
 
-/** A new role can log in after this time at the latest. */
+/** How often the roles are copied. A new role may have to wait this long before it can log in. */
 const INTERVAL: Milliseconds = 5_000;
 
-/** After this number of failures in a row, the log reports the problem. */
+/** A warning is logged after this many failures in a row. */
 const FAILURES = 4;
 
 /**

@@ -7,7 +7,7 @@ import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
 import { runWithDeadline } from '../util/deadline.js';
 
 export interface ControlOptions {
-  /** proxy-id */
+  /** The value of the option `proxy-id`. */
   readonly id: string;
   readonly bouncers: readonly Bouncer[];
   readonly pauses: Pick<PauseManager, 'pause' | 'resume'>;
@@ -17,9 +17,9 @@ export interface ControlOptions {
 }
 
 /**
- * Answers the requests that `pgcm supervise` on the same host sends to the socket of the proxy. Only the user and the
- * group of the proxy can connect to this socket. `pgcm supervise` has already checked that its caller may pause
- * clients.
+ * Handles the requests that the local `pgcm supervise` forwards to the proxy's unix socket. This class does no
+ * authorization: only the proxy's system user and group can connect, and `pgcm supervise` has already checked that the
+ * original caller may pause clients.
  */
 export class ProxyControl implements Pick<NodeService, 'healthCheck' | 'pause' | 'resume'> {
   readonly #options: ControlOptions;

@@ -39,13 +39,13 @@ export interface ProxyParts {
   readonly probe: RouteProbe | undefined;
   readonly hold: HoldParts;
   readonly log: Log;
-  /** pgbouncer-timeout */
+  /** The option pgbouncer-timeout. */
   readonly timeout: Milliseconds;
-  /** pgbouncer-retry-interval */
+  /** The option pgbouncer-retry-interval. */
   readonly retryInterval: Milliseconds;
   /**
    * After a restart of `pgcm proxy`, clients may still be paused. The proxy asks etcd whether a switchover still needs
-   * this pause. Without an answer in this time (etcd-get-timeout), the proxy resumes the clients.
+   * this pause. If etcd does not answer within this timeout (option etcd-get-timeout), the proxy resumes the clients.
    */
   readonly firstReadTimeout: Milliseconds;
   /** See RouteApplierOptions. */
@@ -56,15 +56,15 @@ export interface ProxyParts {
 /** What is needed to hold clients (make them wait) while the primary is lost. */
 export interface HoldParts {
   readonly probe: LifeProbe;
-  /** probe-interval */
+  /** The option probe-interval. */
   readonly interval: Milliseconds;
-  /** hold-timeout */
+  /** The option hold-timeout. */
   readonly timeout: Milliseconds | 'auto';
   /** Closes the connections of this host to a primary that is lost or was replaced. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
 }
 
-/** `pgcm proxy` without its socket and its HTTP server. */
+/** `pgcm proxy` without its control socket and its HTTP server. */
 export interface ProxyDaemon {
   readonly services: readonly Service[];
   readonly control: ProxyControl;
@@ -80,7 +80,7 @@ export interface ProxyDaemon {
  */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
-/** How long a health check waits for each PgBouncer. This must be shorter than the timeout of the caller. */
+/** How long a health check waits for each PgBouncer. The check must answer before its requester times out. */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 
 /**
@@ -177,7 +177,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     (output) => new OutputUpdater({ output, states: proxy.states, views, log }),
   );
   return {
-    // The pause manager comes first, because it refuses requests until it runs.
+    // Start the PauseManager first: until it has started, it refuses requests from the other services.
     services: [
       pauses,
       proxy,

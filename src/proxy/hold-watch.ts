@@ -29,9 +29,9 @@ export interface HoldWatchOptions {
   readonly isLost: () => boolean;
   /** Closes the connections of this host to a primary that is lost or was replaced. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
-  /** probe-interval */
+  /** The option probe-interval. */
   readonly interval: Milliseconds;
-  /** hold-timeout; 0: clients are never held. */
+  /** The option hold-timeout. If it is 0, clients are never held. */
   readonly timeout: Milliseconds;
   readonly log: Log;
 }
@@ -61,7 +61,7 @@ const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 export class HoldWatch implements Service {
   readonly name = 'hold';
   readonly state = new Latest<HoldState>({ kind: 'none' });
-  /** How often holds have ended in each way since this process started. */
+  /** The number of holds per outcome since this process started. */
   readonly counts = new Tally<HoldOutcome>(['route', 'recovered', 'over']);
   readonly #options: HoldWatchOptions;
   readonly #log: Log;
@@ -69,8 +69,8 @@ export class HoldWatch implements Service {
   readonly #problems = new LogOnce();
   readonly #probeCheck: ProbeCheck;
   /**
-   * When a switchover or a call of the failover API began to pause the clients, and which route was in use then.
-   * Undefined after a successful probe.
+   * The start time of a pause that a switchover or the failover API requested, and the revision of the route at that
+   * time. A successful probe clears this field.
    */
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
   /** The route whose primary was lost. Undefined while the primary works, or if the hold could not begin. */
@@ -82,7 +82,7 @@ export class HoldWatch implements Service {
    * -Infinity, so that it does not close them again.
    */
   #silences = 0;
-  /** True: the primary has closed the connection of the probe, and the loop has not reacted yet. */
+  /** True if the primary has closed the probe connection, and run() has not handled that yet. */
   readonly #hasHungUp = new Latest(false);
 
   constructor(options: HoldWatchOptions) {
@@ -97,9 +97,10 @@ export class HoldWatch implements Service {
   }
 
   /**
-   * Call this when the primary has closed the connection of the probe. Probably PostgreSQL has died. Then clients have
-   * lost their connections, too, and connect again within a few milliseconds. If a login of PgBouncer fails before the
-   * PAUSE, these clients get a second error. So the proxy pauses PgBouncer first, and probes the primary afterwards.
+   * Call this when the primary has closed the connection of the probe. PostgreSQL has probably crashed. In that case,
+   * the clients have just had a connection error, and will reconnect within milliseconds. Unless PgBouncer is paused by
+   * then, its login to PostgreSQL fails, and they get a second error. So the proxy pauses PgBouncer first, and probes
+   * the primary afterwards.
    */
   onHangUp(address: Address): void {
     // After a switchover, the old primary stops and closes its connections. This says nothing about the new primary.
@@ -192,7 +193,7 @@ export class HoldWatch implements Service {
     const { pauses, timeout, log } = this.#options;
     if (this.state.value.kind === 'held') this.#closeConnections(route, signal);
     if (this.state.value.kind !== 'none' || timeout === 0) return;
-    // If a switchover has failed, the clients have already waited. The time of this wait counts towards hold-timeout.
+    // If a switchover has failed, the clients have already waited. That wait counts towards hold-timeout.
     const since =
       this.#pausedByOthers?.revision === route.revision ? this.#pausedByOthers.since : monotonic();
     this.#lost = route;
@@ -224,8 +225,8 @@ export class HoldWatch implements Service {
 
   /**
    * Closes the connections to a primary that has not answered two probes in a row. After a single probe without an
-   * answer, the connections stay open, because the host may only have stalled for a moment. A client that waits only
-   * loses time, but a client whose connection is closed gets an error.
+   * answer, the connections stay open, because the host may only have stalled for a moment. Waiting merely delays a
+   * client, whereas closing its connection causes an error.
    */
   #closeConnections({ address }: Route, signal: AbortSignal): void {
     if (this.#silences < 2) return;
@@ -280,18 +281,18 @@ export class HoldWatch implements Service {
     );
   }
 
-  /** Releases the clients. Tries until this succeeds, because clients cannot work until then. */
+  /** Releases the clients. Retries forever, because they stay blocked until this succeeds. */
   async #release(signal: AbortSignal): Promise<void> {
     const { pauses, log } = this.#options;
     const work = async (): Promise<void> => {
-      // Nobody aborts this signal, because a RESUME must be completed once it has begun.
+      // Pass a signal that is never aborted: once a RESUME has started, it must finish.
       await pauses.release(HOLD, new AbortController().signal);
       this.#problems.settle('release');
     };
     await retryForever(work, RELEASE_BACKOFF, signal, (thrown) => {
       const error = describeError(thrown);
       const text =
-        'PgBouncer could not be resumed, so its clients still wait. pgcm repeats RESUME until it succeeds';
+        'PgBouncer could not be resumed, so its clients still wait. pgcm retries RESUME until it succeeds';
       if (this.#problems.isNew('release', error)) log.error(events.holdFailed, { error }, text);
     });
   }

@@ -31,7 +31,7 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     ),
     gauge(
       'pgcm_route_applied_revision',
-      'The etcd revision of the newest route that all PgBouncers of this host have used.',
+      'The etcd revision of the newest route that has been applied to all PgBouncers on this host.',
       () => proxy.verified.value && Number(proxy.verified.value.route.revision),
     ),
     gaugeBy(
@@ -72,7 +72,7 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     ),
     gauge(
       'pgcm_hold_age_seconds',
-      'Time since the primary stopped accepting clients. No sample while the primary accepts clients.',
+      'Time since the primary stopped accepting clients. This metric is absent while the primary is available.',
       () => {
         const { value } = hold.state;
         return value.kind === 'none' ? undefined : (monotonic() - value.since) / 1_000;
@@ -81,8 +81,8 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     counterBy(
       'outcome',
       'pgcm_holds_total',
-      'How often clients have stopped waiting for a lost primary. route: there is a new primary. ' +
-        'recovered: the old primary accepts clients again. over: hold-timeout has passed.',
+      'How many holds (pauses after the loss of the primary) have ended, by outcome: "route" (there is a new primary), ' +
+        '"recovered" (the old primary is back), or "over" (hold-timeout expired).',
       () => [...hold.counts],
     ),
   ];

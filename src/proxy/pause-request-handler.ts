@@ -33,7 +33,7 @@ export interface PauseRequestHandlerOptions {
 const PROBE_INTERVAL: Milliseconds = 250;
 const RETRY_INTERVAL: Milliseconds = 100;
 
-/** Created once, because creating an error is slow and clients wait at that moment. */
+/** Created in advance, because constructing an Error is slow, and this one is needed while clients are paused. */
 const CHANGED = new PgcmError('aborted', 'the pause request has changed');
 
 const EXPIRED = 'the pause has expired, so the clients continue';
@@ -47,7 +47,7 @@ interface Reading {
 interface SeenRequest {
   /** When the pause expires, on the monotonic clock. Later updates of the same request do not change this time. */
   readonly endsAt: Milliseconds;
-  /** True once the attempt to pause has ended, with success or failure. The proxy does not repeat a failed pause. */
+  /** True once the attempt to pause has succeeded or failed. The proxy does not retry a failed pause. */
   isDecided: boolean;
   /**
    * The etcd revision of the route (the address of the primary) that PgBouncer must use before the clients may
@@ -58,19 +58,23 @@ interface SeenRequest {
   isLetGo: boolean;
 }
 
-/** The number of requests to remember. After a restore, etcd may contain the request of an old switchover again. */
+/**
+ * How many past requests to remember. Restoring etcd from a backup can bring back an old request, which must not pause
+ * the clients again.
+ */
 const REMEMBERED = 32;
 
 /**
- * Pauses and resumes PgBouncer when a switchover asks for this through etcd. The pause manager ends a pause when its
- * time is over.
+ * Pauses and resumes PgBouncer when a switchover asks for this through etcd. Ending an expired pause is left to
+ * `PauseManager`.
  */
 export class PauseRequestHandler implements Service {
   readonly name = 'pause-requests';
-  /** What this proxy answers to the switchover: whether its clients are paused. */
+  /** The state that this proxy reports to `pgcm failover`: whether its clients are paused. */
   readonly pause = new Latest<ProxyPause>({ kind: 'running' });
   /**
-   * Resolves after the first read from etcd. If that read finds a request, the proxy first tries to pause its clients.
+   * Resolves after the first read from etcd. If that read finds a pause request, the promise also waits for the attempt
+   * to pause the clients.
    */
   readonly ready: Promise<void>;
   readonly #options: PauseRequestHandlerOptions;
@@ -78,7 +82,7 @@ export class PauseRequestHandler implements Service {
   readonly #reading = new Latest<Reading | undefined>(undefined);
   readonly #seen = new Map<string, SeenRequest>();
   readonly #problems = new LogOnce();
-  /** Ends the work on a request that is no longer the newest. */
+  /** Aborts the handling of the current request when the request in etcd changes. */
   #turn = new AbortController();
   #setReady = (): void => undefined;
 
@@ -161,14 +165,15 @@ export class PauseRequestHandler implements Service {
       this.pause.set({ kind: 'paused', request: id });
       seen.isDecided = true;
     } catch (thrown) {
-      // If the signal was aborted, the pause has not failed: there is another request, or the daemon stops.
+      // An abort does not count as a failed pause. It means that the request has changed, or that the proxy is shutting
+      // down.
       if (signal.aborted) return;
       seen.isDecided = true;
       const error = describeError(thrown);
       this.#log.error(
         events.pauseRequestFailed,
         { switchover: id, error },
-        'pgcm has not paused the clients for this switchover',
+        'pgcm could not pause the clients for this switchover',
       );
       this.pause.set({ kind: 'failed', request: id, error });
     } finally {
@@ -177,8 +182,9 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Releases the clients. A proxy that has just restarted may have missed the request's phase `pause`. Then the proxy
-   * pauses the clients first, so that they do not reach the old primary before the new route is applied.
+   * Releases the clients. A proxy that has just restarted may have missed the `pause` phase of the request. In that
+   * case, the proxy pauses the clients first, so that they do not reach the old primary before the new route is
+   * applied.
    */
   async #release(request: PauseRequest, signal: AbortSignal): Promise<void> {
     const { id, release } = request;
@@ -221,7 +227,7 @@ export class PauseRequestHandler implements Service {
     const mayGo = (): boolean =>
       seen?.isLetGo === true || (seen?.release !== undefined && this.#isApplied(seen.release));
     if (!mayGo()) {
-      const text = 'the switchover has ended, but has not let the clients continue';
+      const text = 'the switchover has ended without resuming the clients';
       this.#log.warn(events.pauseRequestVanished, { switchover: id, next }, text);
     }
     while (!mayGo() && !(await this.#acceptsWrites(signal))) {
@@ -254,7 +260,7 @@ export class PauseRequestHandler implements Service {
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;
     for (;;) {
       try {
-        // Nobody aborts this signal, because a RESUME must be completed once it has begun.
+        // Pass a signal that never aborts, because a RESUME must not be interrupted.
         const outcome = await this.#options.pauses.release(reasonOf(id), new AbortController().signal);
         this.#problems.settle('release');
         const elapsed = formatDuration(Math.round(monotonic() - (this.#reading.value?.at ?? monotonic())));
@@ -266,7 +272,7 @@ export class PauseRequestHandler implements Service {
         const error = describeError(thrown);
         if (this.#problems.isNew('release', error)) {
           const text =
-            'PgBouncer could not be resumed, so its clients still wait. pgcm repeats RESUME until it succeeds';
+            'PgBouncer could not be resumed, so its clients still wait. pgcm retries RESUME until it succeeds';
           this.#log.error(events.pauseRequestFailed, { switchover: id, error }, text);
         }
       }
@@ -274,7 +280,9 @@ export class PauseRequestHandler implements Service {
     }
   }
 
-  /** When a pause expires, updates `pause`, so that `pgcm failover` learns that the clients are no longer paused. */
+  /**
+   * When a pause expires, updates `this.pause`, so that `pgcm failover` learns that the clients are no longer paused.
+   */
   async #watchExpiry(signal: AbortSignal): Promise<void> {
     while ((await this.#options.pauses.status.changed(undefined, signal)) !== 'aborted') {
       const { value } = this.pause;

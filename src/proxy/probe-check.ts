@@ -5,20 +5,20 @@ import type { ProbeFinding } from '../domain/route-probe.js';
 import { LogOnce } from '../util/log-once.js';
 
 const NEVER_ANSWERED =
-  'no PostgreSQL has answered the probe since pgcm proxy was started. Until a PostgreSQL answers, clients get errors ' +
+  'no PostgreSQL has answered the probe since pgcm proxy was started. Until a probe gets an answer, clients get errors ' +
   'instead of waiting when the primary is lost. Check probe-port and probe-user. Also check that no firewall blocks ' +
   'probe-port between this host and the Postgres nodes';
 
 const NOT_TOLD =
   'PostgreSQL answers, but the probe cannot find out whether PostgreSQL accepts writes. So clients get errors instead of ' +
-  'waiting when PostgreSQL accepts no writes. Check probe-user, probe-database, probe-password, pg_hba.conf, and the ' +
-  'settings of the role probe-user';
+  'waiting if PostgreSQL becomes read-only. Check probe-user, probe-database, probe-password, pg_hba.conf, and the ' +
+  'settings of the role named in probe-user';
 
 /**
  * The proxy regularly tests the primary with a connection of its own (a probe). This class decides whether an
  * unanswered probe means that the primary is lost. With a wrong probe-port, or a firewall that lets only PgBouncer
  * through, a probe never gets an answer. The proxy would then pause all clients for hold-timeout, although the primary
- * is healthy. So a missing answer counts only if a PostgreSQL has answered a probe since the start.
+ * is healthy. To avoid this, the proxy ignores unanswered probes until it has received its first answer.
  */
 export class ProbeCheck {
   readonly #log: Log;
@@ -29,7 +29,7 @@ export class ProbeCheck {
     this.#log = log;
   }
 
-  /** Logs each problem of the probe once. @returns whether the finding is reliable */
+  /** Logs each problem of the probe once. @returns whether the result of the probe can be trusted */
   see(address: Address, finding: ProbeFinding): boolean {
     switch (finding.kind) {
       case 'gone':

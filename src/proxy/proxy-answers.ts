@@ -23,8 +23,8 @@ export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
 const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
- * Answers the health checks of a load balancer in front of this host's PgBouncers. A pause is no reason to send new
- * clients elsewhere, because they would have to wait there as well.
+ * Answers the health checks of a load balancer in front of this host's PgBouncers. The checks still pass while clients
+ * are paused. The other proxies are then paused too, so sending new clients to them would not help.
  */
 export class ProxyAnswers {
   readonly #known: ProxyKnowledge;
@@ -38,7 +38,7 @@ export class ProxyAnswers {
     return this.#leads(OLDEST_HEARD);
   }
 
-  /** Like `primary`, but the last successful check of the PgBouncers may be older. */
+  /** Like `primary()`, but tolerates older check results, up to OLDEST_CHECK_IF_READY. */
   ready(): HealthAnswer {
     return this.#leads(OLDEST_CHECK_IF_READY);
   }
@@ -49,17 +49,17 @@ export class ProxyAnswers {
       return no('this proxy has not read the address of the primary from etcd yet');
     const to = `the primary ${published.address} (revision ${published.revision})`;
     const trouble = state.kind === 'failing' ? `: ${state.problems.join('; ')}` : '';
-    if (verified.value?.route !== published) return no(`not every PgBouncer leads to ${to} yet${trouble}`);
+    if (verified.value?.route !== published) return no(`not every PgBouncer points to ${to} yet${trouble}`);
     if (verifiedAt === undefined)
-      return no(`at the last check, a PgBouncer did not answer or did not lead to ${to}${trouble}`);
+      return no(`at the last check, a PgBouncer did not answer or did not point to ${to}${trouble}`);
     const age = monotonic() - verifiedAt;
     if (age > oldest) {
       return no(
-        `every PgBouncer led to ${to} at the last successful check, but that was ${formatDuration(Math.round(age))} ago${trouble}`,
+        `every PgBouncer pointed to ${to} at the last successful check, but that was ${formatDuration(Math.round(age))} ago${trouble}`,
       );
     }
     const reasons = this.#known.reasons();
     const waiting = reasons.length === 0 ? '' : `; clients are paused (reason: ${reasons.join(', ')})`;
-    return yes(`every PgBouncer leads to ${to}${waiting}`);
+    return yes(`every PgBouncer points to ${to}${waiting}`);
   }
 }

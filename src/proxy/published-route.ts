@@ -16,7 +16,7 @@ export class PublishedRoute {
   readonly #topology: Latest<PublishedTopology | undefined>;
   readonly #onNew: () => void;
   readonly #log: Log;
-  /** The route that a restored etcd contains. It may name an earlier primary. */
+  /** The route found in etcd after a restore from backup. It is not used yet, as it may point to a former primary. */
   #unconfirmed: Route | undefined;
   #since: Milliseconds | undefined;
 
@@ -60,16 +60,15 @@ export class PublishedRoute {
       this.#use(reading.route);
     } else if (reading.route.revision < current.revision) {
       const { revision } = reading.route;
-      const text =
-        'etcd has returned an older address of the primary than before: pgcm ignores the older address';
+      const text = 'etcd returned a stale address for the primary: pgcm keeps the newer address';
       this.#log.warn(events.staleRevision, { revision, newest: current.revision }, text);
     }
   }
 
   /**
    * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps its
-   * current address until `pgcm supervise` has published the route again. Only the revision is taken from the backup,
-   * because etcd continues to count from this revision.
+   * current address until `pgcm supervise` has published the route again. The proxy does adopt the restored etcd
+   * revision: the restore has rewound etcd's revision counter, so new routes would otherwise look stale.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);
@@ -83,8 +82,8 @@ export class PublishedRoute {
       { key: this.#key, found },
       `etcd was restored from a backup: ${this.#consequence()} until pgcm supervise has published the primary again`,
     );
-    // Subtract 1 from the revision. Then the route in the restored etcd can still replace the current route, if
-    // `#confirm()` finds that it is correct.
+    // Keep the current address, one revision below the restored route. That way the restored route counts as newer if
+    // `#confirm()` accepts it later.
     this.#use({ address, revision: revision > 0n ? revision - 1n : revision });
     if (reading.kind === 'route') this.#unconfirmed = reading.route;
     this.#confirm();
@@ -95,9 +94,9 @@ export class PublishedRoute {
   }
 
   /**
-   * After a restore of etcd, accepts the route in etcd if it points to the primary with the highest timeline that this
-   * proxy has seen. This covers the case that `pgcm supervise` published a new route before this proxy noticed the
-   * restore.
+   * Accepts the route found after an etcd restore if it points to the newest known primary (the one with the highest
+   * timeline). That route is not always from the backup: `pgcm supervise` may have published it before this proxy
+   * noticed the restore.
    */
   #confirm(): void {
     const topology = this.#topology.value;

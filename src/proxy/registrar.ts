@@ -33,7 +33,7 @@ export interface RegistrarOptions {
 }
 
 const BATCH_DELAY: Milliseconds = 100;
-/** While this process is busy, it publishes non-urgent changes later. This is the longest delay. */
+/** The maximum delay before a non-urgent change is published while this process is busy. */
 const LONGEST_DELAY: Milliseconds = 500;
 
 const LOOK_INTERVAL: Milliseconds = 10_000;
@@ -71,15 +71,16 @@ export class Registrar implements Service {
   async #inspectForever(signal: AbortSignal): Promise<void> {
     const { bouncers, follows, timeout, pauses, routes, lookInterval = LOOK_INTERVAL } = this.#options;
     while (!signal.aborted) {
-      // During a pause, the pause manager inspects the PgBouncers itself. Nothing else may delay the RESUME.
+      // Skip the inspection during a pause, because it could delay the RESUME. PauseManager polls the PgBouncers in the
+      // meantime.
       if (pauses.status.value.reasons.length === 0) {
         this.#inspections.set(
           await Promise.all(bouncers.map((one) => inspectBouncer(one, follows, timeout, signal))),
         );
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
-      // pgcm refuses a switchover while a PgBouncer is reported as down. So notice its recovery early: inspect it again
-      // whenever the proxy retries to configure it.
+      // pgcm refuses a switchover while a PgBouncer is reported as down. To notice a recovery quickly, inspect again
+      // after each attempt to configure PgBouncer.
       await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
     }
   }
@@ -156,8 +157,7 @@ function troubleOf(state: RouteState): string {
 }
 
 /**
- * The number of waiting clients changes all the time. So a new number counts as a change only when clients begin to
- * wait, or when no client waits any more.
+ * The number of waiting clients changes all the time. So only a change between zero and non-zero counts.
  */
 function isSame(one: ProxyState, other: ProxyState): boolean {
   const compared = (state: ProxyState): unknown => ({ ...state, clientsWaiting: state.clientsWaiting > 0 });

@@ -20,23 +20,22 @@ import { PublishedRoute } from './published-route.js';
 import { logStaleTemplate, type RouteViews } from './route-views.js';
 
 /**
- * A route is a published address of the primary. The proxy has verified that every PgBouncer of this host uses this
- * route.
+ * A route (the published address of the primary) that every PgBouncer on this host is confirmed to use.
  */
 export interface VerifiedRoute {
   readonly route: Route;
-  /** When the proxy verified this, in the format of RFC 3339. Only for people to read. */
+  /** When the proxy verified the route, as an RFC 3339 timestamp. For display only. */
   readonly at: string;
 }
 
 /**
  * What the proxy is doing about the newest route:
  *
- *     waiting --route--> applying --every PgBouncer leads there--> applied
+ *     waiting --route--> applying --every PgBouncer uses it--> applied
  *                         ^    \--an error--> failing --after a delay--> applying
  *                         |
  *                         +-- from any state: after a new route
- *                             from `applied`: if a PgBouncer leads elsewhere, or if the standbys have changed
+ *                             from `applied`: if a PgBouncer points elsewhere, or if the standbys have changed
  */
 export type RouteState =
   | { readonly kind: 'waiting' }
@@ -71,21 +70,24 @@ export interface RouteApplierOptions {
 }
 
 /**
- * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the delay stays
- * below 5 s, even if pgbouncer-retry-interval is longer. An attempt takes only a few milliseconds.
+ * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the retry delay
+ * stays below 5 s, even if pgbouncer-retry-interval is longer. An attempt takes only a few milliseconds.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
-/** The time between two checks. The checks find a PgBouncer that has restarted. Each check is one SHOW DATABASES. */
+/**
+ * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route, for example after a
+ * PgBouncer restart.
+ */
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
- * The minimum time between two changes of the config file when only standbys have changed. So several changes in a
- * short time, as in a switchover, lead to only one RELOAD.
+ * The minimum time between two changes of the config file when only standbys have changed. This batches a burst of
+ * changes, as in a switchover, into one RELOAD.
  */
 const STANDBY_INTERVAL: Milliseconds = 3_000;
 
-/** Created once, because creating an error is slow and clients wait at that moment. */
+/** Created in advance, because constructing an error is slow, and clients are waiting when a new route arrives. */
 const NEWER = new PgcmError('aborted', 'there is a newer route');
 
 /** Writes each new route to pgbouncer.ini, reloads every PgBouncer of this host, and checks the result. */
@@ -103,7 +105,7 @@ export class RouteApplier implements Service {
   readonly #reloaders: readonly BouncerReloader[];
   readonly #backoff: Backoff;
   readonly #problems = new LogOnce();
-  /** Ends the work on a route that is no longer the newest. */
+  /** Aborts the work on a route that is no longer the newest. */
   #turn = new AbortController();
   #writes = 0;
   #writtenAt: Milliseconds = Number.NEGATIVE_INFINITY;
@@ -132,7 +134,7 @@ export class RouteApplier implements Service {
     return this.#published.since;
   }
 
-  /** The last time when all PgBouncers pointed to the published primary. Undefined: never. */
+  /** When all PgBouncers last pointed to the published primary, or undefined if they never have. */
   get ledAt(): Milliseconds | undefined {
     return this.#ledAt;
   }
@@ -146,7 +148,7 @@ export class RouteApplier implements Service {
     return this.#writes;
   }
 
-  /** Runs until the signal is aborted. Errors of etcd, PgBouncer or the disk do not end it. */
+  /** Runs until the signal is aborted. Keeps running after etcd, PgBouncer or disk errors. */
   async run(signal: AbortSignal): Promise<void> {
     const applying = { name: 'applying routes', run: (on: AbortSignal) => this.#applyForever(on) };
     const [failure] = await runServices([...this.#published.services, applying], signal);
@@ -197,7 +199,7 @@ export class RouteApplier implements Service {
         this.#try(attempt, 'bouncer', reloader.bouncer.name, () => this.#reload(reloader, written, signal));
       await Promise.all(this.#reloaders.map(reload));
     }
-    // If a newer route or the end of the daemon has interrupted this attempt, the attempt does not count as a failure.
+    // An attempt that was interrupted by a newer route or by shutdown does not count as a failure.
     if (signal.aborted) return false;
     if (written === undefined || attempt.problems.length > 0) {
       this.states.set({ kind: 'failing', route, attempt: number, problems: attempt.problems });
@@ -229,7 +231,7 @@ export class RouteApplier implements Service {
     return allLead;
   }
 
-  /** Writes a new route to pgbouncer.ini. `config` is a PgBouncerIni. */
+  /** Writes a new route to pgbouncer.ini. The class PgBouncerIni implements `config.write`. */
   async #writeConfig({ address }: Route, signal: AbortSignal): Promise<WrittenRoute> {
     const { config, views } = this.#options;
     const { outcome, leads, staleTemplate } = await config.write(views.of(address), signal);
@@ -248,7 +250,7 @@ export class RouteApplier implements Service {
     this.#log.info(events.pgbouncerReload, { host: written.address, bouncer: name });
   }
 
-  /** @returns the result of `work`; undefined after an error. Each error is logged only once */
+  /** @returns the result of `work`, or undefined if it throws. A repeated error is logged only once. */
   async #try<T>(
     { signal, retryIn, problems }: Attempt,
     part: keyof typeof ERROR_EVENTS,

@@ -9,9 +9,9 @@ import type { Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';
 
 export interface ReplicaRules {
-  /** max-replica-lag, in bytes. */
+  /** The max-replica-lag option, in bytes. */
   readonly maxLag: number;
-  /** replica-fallback */
+  /** The replica-fallback option: what templates get as their list of replicas if no standby is healthy. */
   readonly fallback: ReplicaFallback;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;
@@ -48,7 +48,7 @@ export class RouteViews {
   }
 }
 
-/** @param error why the template on the disk could not be used; undefined: pgcm uses this template */
+/** @param error why the template on disk is unusable, or undefined if it is valid */
 export function logStaleTemplate(error: string | undefined, problems: LogOnce, log: Log): void {
   if (error === undefined) problems.settle('template');
   else if (problems.isNew('template', error)) {

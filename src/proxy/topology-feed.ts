@@ -9,13 +9,13 @@ import type { Service } from '../util/service-group.js';
 /**
  * Watches the topology that `pgcm supervise` publishes in etcd. The topology shows the standbys, and whether the
  * primary is lost. The proxy does not take the address of the primary from the topology. That address has its own etcd
- * key (the route), which may change earlier or later.
+ * key (the route), which may change before or after the topology does.
  */
 export class TopologyFeed implements Service {
   readonly name = 'following the topology';
-  /** The last topology that was read. Undefined: no topology was read yet. */
+  /** The topology that was read last, or undefined before the first read. */
   readonly latest = new Latest<PublishedTopology | undefined>(undefined);
-  /** The newest topology that was ever read. After a restore of etcd, `latest` may be older. */
+  /** Like `latest`, but never goes back to an older topology, even if etcd is restored from a backup. */
   readonly newest = new Latest<PublishedTopology | undefined>(undefined);
   readonly #topologies: Pick<TopologyStore, 'follow'>;
   readonly #log: Log;

@@ -9,7 +9,7 @@ export interface TroubleWatchOptions {
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly bouncers: readonly Bouncer[];
   readonly follows: () => PauseScope;
-  /** Whether clients are paused. Then it is normal that clients wait. */
+  /** Whether clients are paused. During a pause, waiting clients are not a sign of trouble. */
   readonly isPaused: () => boolean;
   readonly onTrouble: () => void;
   /** The time between two checks of the PgBouncers; by default 1 s. */

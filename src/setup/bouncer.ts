@@ -14,7 +14,7 @@ const USERS = `${places.bouncer}/userlist.txt`;
 const folder = { owner: 'pgcm-proxy:postgres', mode: 0o2750 };
 const file = { owner: 'pgcm-proxy:postgres', mode: 0o640 };
 
-/** With this password, pgcm controls the PgBouncer of this host. */
+/** Returns pgcm's password for the admin console of the local PgBouncer. Generates one on first use. */
 export async function bouncerPassword(system: System): Promise<string> {
   const password = (await system.read(places.bouncerPassword))?.trim() ?? newPassword();
   await system.write(places.bouncerPassword, `${password}\n`, allOfPgcm);
@@ -30,8 +30,8 @@ export async function localBouncer(system: System): Promise<PgBouncer> {
 }
 
 /**
- * Starts `pgcm proxy`, and restarts PgBouncer with the configuration that the proxy writes. An existing template stays
- * as it is.
+ * Starts `pgcm proxy`, and restarts PgBouncer with the configuration that the proxy writes. An existing
+ * pgbouncer.ini.template is not overwritten.
  * @param port the port of PostgreSQL
  */
 export async function startBouncer(

@@ -16,7 +16,7 @@ export const DATABASE_HOST = 'pgcm-database';
 /** The common name in the certificate of an application host. It is also the name of a user in etcd. */
 export const appHost = (name: string): string => `pgcm-app-${name}`;
 
-/** What a certificate is for. */
+/** The host that a certificate is issued to. */
 export interface Subject {
   readonly commonName: string;
   /** The names and IP addresses of a database host. Empty for a host that only connects to others. */
@@ -51,7 +51,7 @@ export async function newAuthority(signal: AbortSignal): Promise<Authority> {
   return { cert, key };
 }
 
-/** @param publicKey in PEM format, from the host that needs the certificate */
+/** Issues a certificate for a host. `publicKey` is that host's public key in PEM format. */
 export async function sign(
   { cert, key }: Authority,
   publicKey: string,
@@ -70,13 +70,13 @@ export async function sign(
   return openssl(files, [...issuer, ...subject], signal);
 }
 
-/** Node.js cannot create certificates, so openssl does it. @param files their names and contents */
+/** Node.js cannot create certificates, so openssl does it. `files` maps each input file's name to its content. */
 async function openssl(
   files: Readonly<Record<string, string>>,
   args: readonly string[],
   signal: AbortSignal,
 ): Promise<string> {
-  // Only this user can read the folder.
+  // The folder will hold the CA's private key. mkdtemp makes it accessible only to the current user.
   const folder = await mkdtemp(join(tmpdir(), 'pgcm-certificate-'));
   try {
     for (const [name, content] of Object.entries(files)) await writeFile(join(folder, name), content);
@@ -90,12 +90,12 @@ async function openssl(
   }
 }
 
-/** Identifies a certificate. @param cert in PEM format */
+/** Returns the SHA-256 fingerprint of a PEM certificate. */
 export function fingerprintOf(cert: string): Buffer {
   return createHash('sha256').update(new X509Certificate(cert).raw).digest();
 }
 
-/** Whether less than a third of the lifetime is left, so that it is time for a new certificate. */
+/** Whether the certificate is due for renewal: less than a third of its lifetime is left. */
 export function isDue(cert: string, now: number): boolean {
   const { validFrom, validTo } = new X509Certificate(cert);
   const [from, to] = [Date.parse(validFrom), Date.parse(validTo)];

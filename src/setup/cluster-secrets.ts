@@ -5,7 +5,7 @@ const password = z.string().regex(/^[0-9a-f]{48}$/);
 
 /**
  * The settings and passwords that the hosts of a cluster share. A new database host receives all of them during `pgcm
- * join`. An application host gets only the passwords `proxy` and `app`.
+ * join`. An application host gets only `passwords.proxy` and `passwords.app`.
  */
 export const clusterSecrets = z.object({
   /** The major version of PostgreSQL. */
@@ -13,7 +13,7 @@ export const clusterSecrets = z.object({
   /** Where PostgreSQL keeps its files on every database host. */
   place: z.object({
     dataDirectory: z.string().startsWith('/'),
-    /** postgresql.conf. Empty: it is in the data directory. */
+    /** The path of postgresql.conf, or an empty string if the file is in the data directory. */
     configFile: z.string(),
     port: z.number().int(),
   }),

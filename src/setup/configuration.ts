@@ -113,7 +113,7 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_KEY_FILE: places.key,
     PEER_TRUSTED_CA_FILE: places.ca,
     PEER_CLIENT_CERT_AUTH: 'true',
-    // Application hosts have certificates of the same authority, but must not become etcd members.
+    // Application hosts have certificates from the same CA as database hosts, but must not become etcd members.
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
     // Requests through etcd's HTTP gateway would use etcd's own certificate, and so get full access.
     ENABLE_GRPC_GATEWAY: 'false',
@@ -128,7 +128,7 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
   return `# Written by pgcm for pgcm-etcd.service.\n${lines.join('')}`;
 }
 
-export const postgresSettings = `# Written by pgcm. Settings of PostgreSQL for this host only.
+export const postgresSettings = `# Written by pgcm. PostgreSQL settings for this host only.
 ssl = on
 ssl_cert_file = '${places.postgresCert}'
 ssl_key_file = '${places.postgresKey}'

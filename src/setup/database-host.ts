@@ -13,7 +13,7 @@ export async function configureDatabaseHost(
   etcd: Settings,
 ): Promise<void> {
   const { standby, proxy } = secrets.passwords;
-  // `pgcm create` and PostgreSQL run as postgres, and have to read the key and the passwords of this host.
+  // `pgcm create` and PostgreSQL run as postgres, and have to read the TLS key and the passwords of this host.
   await system.run('usermod', ['--append', '--groups', 'pgcm', 'postgres']);
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
   // When another database host runs `pgcm join`, this host sends it the content of this file.
@@ -40,7 +40,7 @@ export async function acceptHosts(system: System): Promise<void> {
   await system.enable('pgcm-join.socket', 'pgcm-renew.timer');
 }
 
-/** How applications connect, for libpq. */
+/** Returns the libpq connection string for applications. */
 export function connectionString(address: string): string {
   return `host=${address} port=${ports.bouncer} dbname=app user=app passfile=${places.appPassfile}`;
 }

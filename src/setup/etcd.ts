@@ -55,14 +55,14 @@ export async function stopDebiansEtcd(system: System): Promise<void> {
   if (found !== '') {
     throw new PgcmError(
       'refused',
-      'the service etcd on this host contains data, and uses port 2379. The service pgcm-etcd needs this port. ' +
-        'If nobody needs the data of the service etcd, run: systemctl disable --now etcd',
+      'etcd.service on this host contains data, and uses port 2379. pgcm-etcd.service needs this port. ' +
+        'If nobody needs this data, run: systemctl disable --now etcd',
     );
   }
   await system.run('systemctl', ['disable', '--now', '--quiet', 'etcd']);
 }
 
-/** Creates an etcd with one member, or continues with the etcd that an earlier run has created. */
+/** Creates a single-member etcd cluster, or reuses the one from an earlier run of `pgcm init`. */
 export async function startFirstMember(
   etcd: Etcd,
   system: System,
@@ -75,7 +75,8 @@ export async function startFirstMember(
   await system.enable(UNIT);
   await until('starting etcd', 30_000, () => answers(etcd, signal), LOOK, signal);
   if (known !== undefined && known !== etcdSettings(start)) return;
-  // With the state `existing`, etcd does not create a second cluster by accident if this host loses its etcd data.
+  // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
+  // etcd data.
   await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), everybody);
 }
 
@@ -98,7 +99,8 @@ export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void
 }
 
 /**
- * Lets only one host at a time change the members of etcd. If this process dies, its lock expires after 30 s.
+ * Runs `work` under a lock, so that only one host at a time changes the etcd membership. If this process dies, the lock
+ * expires after 30 s.
  */
 async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
   const key = '/pgcm/joining';
@@ -110,7 +112,7 @@ async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () 
   };
   const advice = `To see which host is joining: etcdctl get ${key}`;
   try {
-    await until('waiting until no other host joins', 600_000, isOwn, advice, signal);
+    await until('waiting for another host to finish joining', 600_000, isOwn, advice, signal);
     return await work();
   } finally {
     await lease.release(signal);
@@ -166,7 +168,7 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
 
 /**
  * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner is still catching
- * up, and for some seconds after a change of the members.
+ * up, and for a few seconds after a membership change.
  */
 async function letLearnerVote(members: readonly EtcdMember[], given: Surroundings): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);

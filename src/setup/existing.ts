@@ -24,14 +24,14 @@ host  postgres         pgcm_proxy  samenet  scram-sha-256
 /** This rule comes last. It lets PgBouncer connect on behalf of the clients. */
 const CLIENT_RULE = `# Added by pgcm: clients of PgBouncer on all hosts.\nhost  all  all  samenet  scram-sha-256\n`;
 
-/** Finds out how the PostgreSQL in this folder is configured. @throws PgcmError `refused` if it does not run */
+/** Finds out how the server in `dataDirectory` is configured. @throws PgcmError `refused` if it is not running */
 export async function findExisting(system: System, dataDirectory: string): Promise<Existing> {
   const lines = (await system.read(join(dataDirectory, 'postmaster.pid')))?.split('\n');
   const port = Number(lines?.[3]);
   if (lines === undefined || !Number.isInteger(port)) {
     throw new PgcmError(
       'refused',
-      `PostgreSQL does not run in ${dataDirectory}. Start it, for example: systemctl start postgresql`,
+      `PostgreSQL is not running in ${dataDirectory}. Start it, for example: systemctl start postgresql`,
     );
   }
   const config = await sql(system, port, 'SHOW config_file');
@@ -41,15 +41,16 @@ export async function findExisting(system: System, dataDirectory: string): Promi
 }
 
 /**
- * Checks the settings that pgcm does not change itself, because a change would need a restart or disturb clients.
- * @throws PgcmError `refused` with the command to run
+ * Checks listen_addresses and the server certificate. pgcm does not fix these itself, because that would need a restart
+ * or break clients.
+ * @throws PgcmError `refused`, with a message that says what to do
  */
 export async function checkExisting(system: System, { place: { port } }: Existing): Promise<void> {
   const show = (name: string): Promise<string> => sql(system, port, `SHOW ${name}`);
   if (!(await show('listen_addresses')).split(/, */).some((one) => one === '*' || one === '0.0.0.0')) {
     throw new PgcmError(
       'refused',
-      'PostgreSQL on this host accepts no connections from other hosts, so they could not copy its data. ' +
+      'PostgreSQL on this host accepts no connections from other hosts, so standbys cannot copy its data. ' +
         'This command allows the connections, and restarts PostgreSQL: ' +
         `runuser -u postgres -- psql -p ${port} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
     );
@@ -75,8 +76,8 @@ export async function openExisting(system: System, { place: { port } }: Existing
 
 /** Adds text to a configuration file, unless the file contains the text already. Keeps its owner and mode. */
 async function append(system: System, path: string, first: string, last: string): Promise<void> {
-  // The user postgres owns this folder, and could have replaced the file with a symbolic link. That would trick root
-  // into reading or overwriting any file. So access the file as postgres.
+  // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. That would
+  // trick root into reading or overwriting any file. So access the file as postgres.
   const text = `${await system.run('cat', [path], { as: 'postgres' })}\n`;
   if (text.includes(last.trim())) return;
   await system.run('dd', [`of=${path}`, 'status=none'], { as: 'postgres', input: `${first}${text}${last}` });

@@ -24,7 +24,7 @@ const names = [
 
 type EtcdConfig = Pick<Config, (typeof names)[number] | 'etcd-password'>;
 
-/** The options for an etcd that the administrator has set up. Undefined: pgcm sets up etcd itself. */
+/** Returns the connection options for the external etcd, or undefined if pgcm sets up its own etcd. */
 export function externalEtcdSettings(config: EtcdConfig): Settings | undefined {
   const isOurs = config['etcd-tls-cert'] === places.cert;
   if (isOurs || String(config['etcd-endpoints']) === String(options['etcd-endpoints'].default))

@@ -31,7 +31,7 @@ export async function ownAddress(towards: string = ELSEWHERE): Promise<string> {
   );
 }
 
-/** The IPv4 addresses of this host in its networks. */
+/** The non-loopback IPv4 addresses of this host. */
 export function ownAddresses(): readonly string[] {
   return Object.values(networkInterfaces())
     .flatMap((all) => all ?? [])
@@ -62,7 +62,7 @@ export async function installedPostgres(): Promise<readonly string[]> {
   return found.filter((name) => /^\d+$/.test(name)).sort((a, b) => Number(b) - Number(a));
 }
 
-/** For example `3.5`. Undefined if etcd is not installed. */
+/** Returns the installed etcd version, such as `3.5`, or undefined if etcd is not installed. */
 export async function installedEtcd(system: System): Promise<string | undefined> {
   const text = await system.run('etcd', ['--version']).catch(() => '');
   return /etcd Version: (\d+\.\d+)/.exec(text)?.[1];

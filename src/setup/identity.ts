@@ -54,8 +54,8 @@ export async function signOwnCertificate(
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, everybody);
   await system.write(places.postgresKey, key, onlyPostgres);
-  // Write this file last, because the check above reads it. After an interruption, the next run then writes all files
-  // again.
+  // Write this file last, because the check above reads it. That way, if this run is interrupted, the next one writes
+  // all files again.
   await system.write(places.postgresCert, cert, everybody);
   return true;
 }

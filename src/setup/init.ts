@@ -21,13 +21,13 @@ export interface Surroundings {
   readonly system: System;
   readonly log: Log;
   readonly signal: AbortSignal;
-  /** Undefined: pgcm creates an etcd. */
+  /** An existing etcd cluster to use. If it is undefined, pgcm sets up its own. */
   readonly externalEtcd: ExternalEtcd | undefined;
 }
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
- * @param data the data directory of an existing database. Empty: create a new one
+ * @param data the data directory of an existing database. Pass an empty string to create a new database.
  */
 export async function initSteps(given: Surroundings, data: string): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;

@@ -20,8 +20,8 @@ export interface Identity {
 }
 
 /**
- * Asks a database host for its CA certificate, and compares that certificate with the fingerprint in the token of `pgcm
- * join`. So the secret of the token is never sent to a server outside the cluster.
+ * Asks a database host for its CA certificate, and checks it against the fingerprint in the join token. The token also
+ * contains a secret. This check ensures that the secret is never sent to a server outside the cluster.
  * @throws PgcmError `unavailable`, or `refused` if the host belongs to another cluster
  */
 export async function findAuthority(host: string, token: Token, signal: AbortSignal): Promise<string> {
@@ -30,13 +30,13 @@ export async function findAuthority(host: string, token: Token, signal: AbortSig
   if (authority !== undefined) return authority;
   throw new PgcmError(
     'refused',
-    `${host} belongs to another cluster than the token, or another server answers at this address. Run on ${host}: pgcm token`,
+    `the token does not match ${host}: the host belongs to another cluster, or a different server answers at its address. Run on ${host}: pgcm token`,
   );
 }
 
 function peerChain(host: string, signal: AbortSignal): Promise<readonly string[]> {
   return new Promise((resolve, reject) => {
-    // This connection only reads certificates, so it accepts every server.
+    // This connection only reads certificates, so it does not need to verify the server.
     const socket = connect({ host, port: ports.join, rejectUnauthorized: false }, () => {
       const chain: string[] = [];
       let next: Partial<ReturnType<typeof socket.getPeerCertificate>> | undefined =
@@ -55,7 +55,10 @@ function peerChain(host: string, signal: AbortSignal): Promise<readonly string[]
   });
 }
 
-/** Sends a request to the join service of a database host. @throws PgcmError `refused` with the reason of that host */
+/**
+ * Sends a request to the join service of a database host. @throws PgcmError `refused`, with the reason that the host
+ * gave
+ */
 export async function ask<T>(
   { host, path }: { readonly host: string; readonly path: '/join' | '/renew' },
   body: object,
@@ -102,7 +105,7 @@ function post(
 function unreachable(host: string, cause: unknown): PgcmError {
   return new PgcmError(
     'unavailable',
-    `cannot connect to ${host}, port ${ports.join}: ${describeError(cause)}. This must be a database host of the cluster. Run on ${host}: systemctl status pgcm-join.socket`,
+    `cannot connect to ${host}, port ${ports.join}: ${describeError(cause)}. Check that it is a database host of the cluster. Run on ${host}: systemctl status pgcm-join.socket`,
     { cause },
   );
 }

@@ -29,7 +29,7 @@ export const databaseAnswer = z.object({
   authority: pem,
   authorityKey: pem,
   secrets: clusterSecrets,
-  /** The configuration files of PostgreSQL, if they are outside of the data directory: their names and contents. */
+  /** The names and contents of the PostgreSQL configuration files that are outside the data directory. */
   files: z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)?$/), z.string()),
   endpoints,
 });
@@ -47,7 +47,7 @@ export const appAnswer = z.object({
 
 export type AppAnswer = z.infer<typeof appAnswer>;
 
-/** What an application host sends to `/renew`. The service recognises the host by its certificate. */
+/** What an application host sends to `/renew`. The host authenticates with its current certificate. */
 export const renewRequest = z.object({ publicKey: pem });
 
 export const renewAnswer = z.object({ certificate: pem, endpoints });

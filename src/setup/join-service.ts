@@ -31,7 +31,7 @@ export interface JoinServiceOptions {
   /** The version of etcd on this host. */
   readonly etcdVersion: string;
   readonly etcd: Etcd;
-  /** Whether an administrator has set up this etcd. If so, the service does not change its users. */
+  /** True if etcd is managed outside pgcm. The join service then leaves the etcd users alone. */
   readonly isExternalEtcd: boolean;
   readonly tokens: Tokens;
   /** Writes one line to the log. */
@@ -51,7 +51,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
     headersTimeout: REQUEST_LIMIT,
     handshakeTimeout: REQUEST_LIMIT,
   };
-  // A new host does not have the CA certificate yet, so the service sends it, too.
+  // A new host does not have the CA certificate yet, so the service includes it in the certificate chain.
   const tls = { cert: `${cert}\n${authority.cert}`, key, ca: authority.cert, requestCert: true };
   const server = createServer({ ...tls, ...limits, rejectUnauthorized: false }, (request, response) => {
     const from = request.socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'an unknown address';
@@ -62,7 +62,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
       },
       (error: unknown) => {
         say(`${from}: refused: ${describeError(error)}`);
-        // Errors of other kinds could contain details about this host.
+        // The client sees only `forbidden` and `refused` errors. Other errors could leak details about this host.
         const isForClient =
           error instanceof PgcmError && (error.code === 'forbidden' || error.code === 'refused');
         const told = isForClient
@@ -159,13 +159,13 @@ function requireVersions(
   );
 }
 
-/** For example 3005 for 3.5. */
+/** Makes versions comparable: 3.5 becomes 3005. */
 function numberOf(version: string): number {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   return major * 1_000 + minor;
 }
 
-/** Gives an application host a new certificate, unless an administrator has removed this host. */
+/** Gives an application host a new certificate, unless an administrator has removed it from the cluster. */
 async function renew(
   options: JoinServiceOptions,
   { socket }: IncomingMessage,

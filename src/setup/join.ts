@@ -20,7 +20,7 @@ import { allOfPgcm, everybody, type System } from './system.js';
 import type { Token } from './tokens.js';
 
 export interface JoinOptions extends Surroundings {
-  /** A database host of the cluster. */
+  /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
   readonly via: string;
   readonly token: Token;
 }
@@ -112,7 +112,10 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
   ];
 }
 
-/** Writes the configuration files of an existing PostgreSQL to the same folder as on the first host. */
+/**
+ * If `pgcm init` took over an existing PostgreSQL server, copies its configuration files to the same paths on this
+ * host.
+ */
 async function copyConfiguration(
   system: System,
   { configFile }: Place,
@@ -121,7 +124,7 @@ async function copyConfiguration(
   if (configFile === '') return;
   const folder = dirname(configFile);
   const access = { owner: 'postgres:postgres', mode: 0o755 };
-  // Debian's postgresql.conf includes this folder, even if it is empty.
+  // conf.d must exist even if it is empty, because Debian's postgresql.conf names it in include_dir.
   for (const path of [folder, join(folder, 'conf.d')]) await system.folder(path, access);
   for (const [name, content] of Object.entries(files)) {
     await system.create(join(folder, name), content, { ...access, mode: 0o640 });

@@ -15,7 +15,10 @@ import type { System } from './system.js';
 export interface Departure {
   readonly name: string;
   readonly etcd: Etcd;
-  /** Whether the administrator has set up etcd. If so, pgcm does not change its members and users. */
+  /**
+   * Whether etcd is managed by the administrator rather than by pgcm. If so, pgcm leaves etcd's members and users
+   * alone.
+   */
   readonly isExternalEtcd: boolean;
   readonly log: Log;
   readonly signal: AbortSignal;
@@ -35,8 +38,8 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): P
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const admin = new EtcdAdmin(etcd);
   if (!isExternalEtcd) await admin.removeUser(appHost(name), signal);
-  // Delete the registration of the proxy. A running proxy could otherwise keep renewing its lease, even without its
-  // etcd user.
+  // Delete the proxy's registration instead of waiting for its lease to expire. A running proxy can keep renewing the
+  // lease even after its etcd user has been removed.
   await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
   await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
   if (isExternalEtcd) return;
@@ -45,11 +48,11 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): P
     if (member !== undefined) await admin.remove(member, signal);
     return true;
   };
-  // For some seconds after a member has started, etcd refuses to remove another one. So try again.
+  // Retry, because etcd refuses to remove members for a few seconds after any etcd member has started.
   await until(`removing ${name} from the members of etcd`, 60_000, isRemoved, 'See: pgcm status', signal);
 }
 
-/** The steps of `pgcm leave`. @param data the data directory of PostgreSQL. Empty on an application host */
+/** The steps of `pgcm leave`. @param data the path of the data directory, or '' on an application host */
 export function leaveSteps(given: Departure, data: string, system: System): readonly Step[] {
   const { etcd, isExternalEtcd, signal } = given;
   const off = (...units: readonly string[]): Promise<string> =>

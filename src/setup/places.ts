@@ -3,7 +3,7 @@ const folder = '/etc/pgcm';
 /** The files that `pgcm init` and `pgcm join` write. */
 export const places = {
   config: `${folder}/config.toml`,
-  /** What a new database host needs to know: see cluster-secrets.ts. */
+  /** The secrets that a new database host receives when it joins: see cluster-secrets.ts. */
   secrets: `${folder}/join/secrets.json`,
   caKey: `${folder}/join/ca.key`,
   ca: `${folder}/tls/ca.crt`,
@@ -11,8 +11,8 @@ export const places = {
   cert: `${folder}/tls/host.crt`,
   key: `${folder}/tls/host.key`,
   /**
-   * Copies of host.crt and host.key, for PostgreSQL and PgBouncer. PostgreSQL accepts only a key that belongs to its
-   * own user.
+   * Copies of host.crt and host.key, for PostgreSQL and PgBouncer. They are owned by the user that PostgreSQL runs as,
+   * because PostgreSQL checks the owner of its key file.
    */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,

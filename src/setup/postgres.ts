@@ -8,7 +8,7 @@ import { until } from './steps.js';
 import { everybody, onlyPostgres, type System } from './system.js';
 
 const UNIT = 'pgcm-supervise';
-const LOOK = `Look at its log: journalctl --unit ${UNIT}`;
+const LOOK = `Check the service log: journalctl --unit ${UNIT}`;
 
 /** Creates the database of a new cluster. */
 export async function createDatabase(system: System, { passwords }: ClusterSecrets): Promise<void> {
@@ -59,7 +59,8 @@ const PROTECT_PASSWORDS = `
 
 /**
  * Creates the roles for applications and for `pgcm proxy`. Also creates the function pgcm.clients, which selects the
- * roles whose password hashes are copied to PgBouncer. You can change that function.
+ * roles whose password hashes are copied to PgBouncer. An administrator can redefine pgcm.clients to select other
+ * roles.
  */
 export async function createRoles(
   system: System,
@@ -87,7 +88,7 @@ export async function createRoles(
     GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`,
   );
   if ((await sql(system, port, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
-  // An existing role app keeps its password, because applications may use it.
+  // If the role `app` already exists, keep its password: applications may be using it.
   await sql(system, port, `${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
   await sql(system, port, 'CREATE DATABASE app OWNER app');
 }

@@ -21,7 +21,7 @@ export interface Renewal {
   readonly etcd: Etcd;
   readonly isExternalEtcd: boolean;
   readonly log: Log;
-  /** Only a database host needs to know its address. */
+  /** Looks up this host's name and address. Called only on database hosts, which sign their own certificates. */
   readonly host: () => Promise<Host>;
   readonly say: (text: string) => void;
   readonly signal: AbortSignal;

@@ -4,11 +4,11 @@ import { monotonic } from '../util/clock.js';
 import { abortError, sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 
-/** A part of an installation. It is safe to repeat a step: it skips work that is already done. */
+/** One step of an installation. It is safe to repeat a step: it skips work that is already done. */
 export interface Step {
   /** What the step does, for example `start etcd`. */
   readonly what: string;
-  /** @param report shows the progress of the step */
+  /** @param report a callback that shows a progress message to the user */
   run(report: (progress: string) => void): Promise<void>;
 }
 
@@ -26,7 +26,8 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
     let shown = '';
     const report = (progress: string): void => {
       if (screen.isTerminal) screen.write(`\r\x1b[K${title}: ${progress}`);
-      // Without a terminal, each report takes a new line. So skip reports in which only the numbers have changed.
+      // If the output is not a terminal, each progress message is printed on a new line. To keep the output short, skip
+      // messages in which only the numbers have changed.
       const kind = progress.replace(/\d+/g, '');
       if (!screen.isTerminal && kind !== shown) screen.write(`\n       ${progress}`);
       shown = kind;
@@ -45,8 +46,8 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
 const PAUSE: Milliseconds = 200;
 
 /**
- * Repeats `check` until it returns true.
- * @param advice what an administrator can do if it takes too long
+ * Polls `check` until it returns true.
+ * @param advice what the administrator should do after a timeout; appended to the error message
  * @throws PgcmError `timed-out` with the last error of `check`
  */
 export async function until(

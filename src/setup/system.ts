@@ -43,12 +43,12 @@ export class System {
     const limits = { timeout: TIMEOUT, ...options, signal: this.#signal };
     const { status, stdout, stderr } = await exec(file, all, limits);
     if (status === 0) return stdout.trim();
-    // The last line says why a program failed. The lines before it can be its log.
+    // The error message is on the last line. Earlier lines may be just log output.
     const why = (stderr.trim() || stdout.trim()).split('\n').at(-1);
     throw new PgcmError('unavailable', `${[file, ...all].join(' ')}: exit status ${status}: ${why}`);
   }
 
-  /** Whether the program ends with the exit status 0. Throws if the program cannot be started. */
+  /** Whether the program exits with status 0. Throws if the program cannot be started. */
   async succeeds(program: string, args: readonly string[], options: RunOptions = {}): Promise<boolean> {
     const [file, all] = command(program, args, options);
     const { status } = await exec(file, all, { timeout: TIMEOUT, ...options, signal: this.#signal });
@@ -60,7 +60,7 @@ export class System {
     return ifExists(readFile(path, 'utf8'));
   }
 
-  /** Writes a file, unless it exists. An administrator may have changed it since an earlier run. */
+  /** Creates a file if it is missing. An existing file is kept, because an administrator may have edited it. */
   async create(path: string, content: string, access: Access): Promise<void> {
     if ((await this.read(path)) === undefined) await this.write(path, content, access);
   }
@@ -93,7 +93,7 @@ export class System {
   /** Creates a folder, or changes its owner and mode. @throws PgcmError `refused` if the path is a link */
   async folder(path: string, { owner, mode }: Access): Promise<void> {
     if (await isLink(path)) {
-      const problem = `cannot give ${path} on ${hostname()} to ${owner}, because it is a symbolic link`;
+      const problem = `cannot chown ${path} on ${hostname()} to ${owner}, because it is a symbolic link`;
       throw new PgcmError(
         'refused',
         `${problem}. Replace the link with a folder, and run this command again`,

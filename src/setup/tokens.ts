@@ -13,7 +13,7 @@ const FINGERPRINT = 16;
 
 const VALID: Milliseconds = 3_600_000;
 
-/** What the text of a token contains. */
+/** A decoded token. */
 export interface Token {
   readonly id: string;
   readonly secret: string;
@@ -25,7 +25,7 @@ export type Kind = 'database' | 'app';
 
 export interface Applicant {
   readonly kind: Kind;
-  /** Identifies the host if it tries again. */
+  /** Used to recognise a host that retries `pgcm join`. */
   readonly publicKey: string;
 }
 
@@ -33,12 +33,12 @@ export interface Applicant {
 const stored = z.object({
   /** The SHA-256 of the secret. */
   hash: z.string(),
-  /** A token for application hosts admits no database hosts. */
+  /** An `app` token admits only application hosts. A `database` token admits both kinds. */
   kind: z.enum(['database', 'app']),
   until: z.number(),
   /** How many hosts may join. */
   hosts: z.number(),
-  /** The public keys of the hosts that have joined. If a host tries again, it does not count twice. */
+  /** Public key hashes of the hosts that have joined, so that a host that retries is not counted twice. */
   joined: z.array(z.string()),
 });
 
@@ -66,14 +66,14 @@ export const isFrom = ({ fingerprint }: Token, authority: string): boolean =>
 /** The tokens that were created on this host. Each token is a file. */
 export class Tokens {
   readonly #folder: string;
-  /** Hosts are admitted one after the other, because each of them changes the file of the token. */
+  /** Serialises calls to `use()`, because each call reads and rewrites the token's file. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(folder: string) {
     this.#folder = folder;
   }
 
-  /** @param authority the certificate of the cluster's authority @returns the text of the token */
+  /** Creates a token, and returns it as a string. `authority` is the cluster's CA certificate. */
   async create(
     authority: string,
     { kind, hosts }: Pick<Stored, 'kind' | 'hosts'>,
@@ -81,8 +81,8 @@ export class Tokens {
   ): Promise<string> {
     await this.#removeExpired(now);
     const [id, secret] = [randomBytes(ID), randomBytes(SECRET)];
-    // A token must not begin with a hyphen, because it would look like an option. If the first bit is 0, the token
-    // begins with a letter.
+    // A token must not begin with a hyphen, because it would look like an option. Clearing the first bit makes the
+    // base64url encoding begin with a letter.
     id.writeUInt8(id.readUInt8() & 0x7f);
     const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + VALID, joined: [] };
     await this.#write(id.toString('hex'), token);
@@ -92,8 +92,8 @@ export class Tokens {
   }
 
   /**
-   * Admits a host.
-   * @throws PgcmError `forbidden` with the reason
+   * Validates the token, and records that this host has used it.
+   * @throws PgcmError `forbidden` if the token is rejected
    */
   use(token: Pick<Token, 'id' | 'secret'>, host: Applicant, now: number): Promise<void> {
     const admitted = this.#last.then(() => this.#use(token, host, now));
@@ -112,7 +112,7 @@ export class Tokens {
       timingSafeEqual(Buffer.from(token.hash, 'hex'), Buffer.from(hashOf(secret), 'hex'));
     // A wrong token and an expired token get the same error, so that an attacker learns nothing.
     if (!isRight || now > token.until)
-      throw forbidden('this token is wrong, or it has expired after an hour');
+      throw forbidden('this token is wrong, or it has expired (tokens are valid for an hour)');
     if (token.kind === 'app' && kind === 'database')
       throw forbidden('this token is only for application hosts');
     const key = hashOf(publicKey);

@@ -8,13 +8,13 @@ import { runUntil } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import { planOf, type SwitchoverContext } from './context.js';
 
-/** Added to the timeout of the proxies, so that a proxy times out before `pgcm failover` and can report why. */
+/** `pgcm failover` waits this much longer than the proxies do, so that a proxy that times out can still report why. */
 const GRACE: Milliseconds = 1_000;
 
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
  * in the meantime. Does not wait for proxies that --force excludes (`exempt` in the plan).
- * @returns the ids of the proxies whose clients wait
+ * @returns the ids of the proxies that have paused their clients
  * @throws PgcmError as soon as one proxy fails, or `timed-out` if a proxy does not report in time
  */
 export async function untilProxiesPaused(
@@ -27,8 +27,8 @@ export async function untilProxiesPaused(
   const missing = ({ proxies }: ProxyListing): readonly string[] => {
     const counted = proxies.filter(({ id }) => !exempt.has(id));
     for (const { id } of counted) expected.add(id);
-    // A proxy may have paused its clients, but not reported the pause yet. So `untilProxiesRun` has to wait for all
-    // expected proxies.
+    // Record which proxies `untilProxiesRun` must wait for later. Include those that have not reported a pause yet,
+    // because they may already have paused.
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
     for (const { id } of counted.filter((proxy) => isPaused(proxy, context))) paused.add(id);
@@ -42,7 +42,7 @@ export async function untilProxiesPaused(
     );
   };
   await untilNoneMissing(context, missing, context.options.pauseTimeout + GRACE, signal, {
-    what: 'that their clients wait',
+    what: 'that they had paused their clients',
     then: 'see the logs of pgcm proxy and PgBouncer on their hosts',
   });
   return paused;
@@ -62,9 +62,9 @@ function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean
 }
 
 /**
- * Waits until the proxies report that they have resumed their clients. This includes every proxy that may have paused.
- * @param revision the etcd revision at which the primary's address was written. Also waits until each proxy has applied
- * this revision or a newer one. If undefined, the address is not checked.
+ * Waits until every proxy that may have paused reports that it has resumed its clients.
+ * @param revision the etcd revision at which the primary's address was written. If it is given, each proxy must also
+ * have applied this revision or a newer one.
  * @throws PgcmError `timed-out` with the ids of the proxies that did not report in time
  */
 export async function untilProxiesRun(
@@ -87,7 +87,7 @@ export async function untilProxiesRun(
     });
   };
   await untilNoneMissing(context, missing, context.options.resumeTimeout + GRACE, signal, {
-    what: 'that their clients continue',
+    what: 'that they had resumed their clients',
     then: 'these clients continue after pause-expiry; see the log of pgcm proxy on their hosts',
     event: events.clientsResume,
   });
@@ -113,7 +113,11 @@ async function untilNoneMissing(
     } catch (error) {
       if (!late() || missing.length === 0) throw error;
       if (event)
-        log.error(event, { proxies: missing }, 'these proxies did not report that their clients continue');
+        log.error(
+          event,
+          { proxies: missing },
+          'these proxies did not report that they had resumed their clients',
+        );
       const more = missing.length > 10 ? ` and ${missing.length - 10} more` : '';
       const names = `${missing.slice(0, 10).join(', ')}${more}`;
       const text = `these proxies did not report within ${formatDuration(limit)} ${what}: ${names}; ${then}`;

@@ -26,14 +26,14 @@ import type { Watched } from './watched.js';
 export interface SwitchoverOptions extends CheckOptions {
   readonly healthCheckTimeout: Milliseconds;
   readonly lockTimeout: Milliseconds;
-  /** `skip`: no checkpoint is made. */
+  /** With `skip`, pgcm does not run a checkpoint. */
   readonly checkpointTimeout: Milliseconds | 'skip';
   readonly resumeTimeout: Milliseconds;
   /** How long the cluster manager may take to accept a request to move the primary, or to remove that request. */
   readonly moveTimeout: Milliseconds;
   /** How long the chosen standby (the target) may take to be promoted and accept writes. */
   readonly promoteTimeout: Milliseconds;
-  /** `skip`: pgcm does not bring the old primary back as a standby. */
+  /** With `skip`, pgcm does not bring the old primary back as a standby. */
   readonly rejoinTimeout: Milliseconds | 'skip';
   readonly etcdTimeout: Milliseconds;
 }
@@ -51,8 +51,8 @@ export interface SwitchoverPorts {
 }
 
 /**
- * How far the move of the primary has come. `not-begun`: pgcm has sent no request to move the primary, or the request
- * was certainly refused.
+ * How far pgcm has got with moving the primary. `not-begun` means that pgcm has not requested the move, or knows for
+ * sure that the request was refused.
  */
 export type Move =
   | { readonly kind: 'not-begun' }
@@ -69,7 +69,7 @@ export interface Pausing {
   readonly byRpc: readonly NodeApi[];
   /** The ids of all proxies that may have paused their clients. */
   readonly proxies: ReadonlySet<string>;
-  /** When the release of the clients ended, even if it failed. Undefined: the release has not ended yet. */
+  /** When the step `release`, which resumes the clients, succeeded or failed. Undefined until then. */
   readonly until: Milliseconds | undefined;
 }
 
@@ -103,7 +103,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   /** Set by the step `pause` before the first PgBouncer is paused. */
   pausing: Pausing | undefined;
   move: Move;
-  /** The node that accepts writes after a failed move. Undefined: pgcm has not found exactly one such node. */
+  /** The node that accepts writes after a failed move. Set only if pgcm found exactly one such node. */
   writable: string | undefined;
 }
 

@@ -22,9 +22,9 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
 }
 
 /**
- * Reads the state of the cluster once. Stores in `context` this state (`facts`), the problems in it (`findings`), and
- * the old and the new primary (`plan`).
- * @returns the findings that prevent the run
+ * Reads the state of the cluster once. Sets `context.facts` (that state), `context.findings` (any problems), and
+ * `context.plan` (the old and the new primary).
+ * @returns the findings that block the switchover
  */
 export async function examine(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { apis, routes, topology, proxies, history, lockView, options } = context;
@@ -38,7 +38,9 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
   return refusing(context.findings, options);
 }
 
-/** If a proxy or node has one of these findings, --force moves the primary without waiting for its pause. */
+/**
+ * If a proxy or node has one of these findings, a switchover with --force does not wait for it to pause its clients.
+ */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
 function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {
@@ -60,8 +62,8 @@ function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undef
 
 /**
  * Findings that often disappear by themselves, and how long pgcm waits for each to disappear. For example, no standby
- * can be promoted for about a second after a failover. If the cluster manager rarely checks its members, this lasts
- * some seconds.
+ * can be promoted for about a second after a failover. This can last several seconds if the cluster manager has a long
+ * monitoring interval.
  */
 const settling: Readonly<Record<string, Milliseconds>> = {
   'pending-action': 10_000,
@@ -80,9 +82,9 @@ export function settleTimeout(options: SwitchoverOptions): Milliseconds {
 }
 
 /**
- * Examines the cluster repeatedly until no finding prevents the run. Gives up if such a finding cannot disappear by
- * itself, or has not disappeared in time.
- * @returns the findings that still prevent the run
+ * Examines the cluster repeatedly until no finding blocks the switchover. Gives up if a blocking finding cannot
+ * disappear by itself, or has not disappeared in time.
+ * @returns the findings that still block the switchover
  */
 export async function examineUntilSettled(
   context: SwitchoverContext,
@@ -104,7 +106,7 @@ export async function examineUntilSettled(
   }
 }
 
-/** Adds the time that pgcm has waited to the text of each refusal. */
+/** Adds the time that pgcm has waited to the text of each blocking finding. */
 function addWaited(
   context: SwitchoverContext,
   refusals: readonly Finding[],

@@ -6,14 +6,17 @@ import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import type { SwitchoverContext } from './context.js';
 
-/** A mandate proves to a node that this run holds the lock. Every request that changes something contains a mandate. */
+/**
+ * A mandate proves to a node that this `pgcm failover` process holds the switchover lock. Every request that changes
+ * something carries one.
+ */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'there is no mandate before the lock is held');
   const mandate = { switchover: holder.id, lockRevision: held.revision };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }
 
-/** @throws PgcmError `unavailable` if the member's API did not answer during the check */
+/** @throws PgcmError `unavailable` if the member's API did not answer during the `check` step */
 export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   const node = facts?.nodes.find(({ name }) => name === member);
   if (node === undefined)
@@ -21,7 +24,7 @@ export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   return node.api;
 }
 
-/** Returns the API clients of all nodes. Those of the given members come first. */
+/** Returns an API client for every node, starting with the given members. */
 export function apisFirst(
   { apis, facts }: SwitchoverContext,
   ...members: readonly string[]
@@ -33,8 +36,8 @@ export function apisFirst(
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Repeats a request as long as its error is `unavailable`. For example, `pgcm supervise` answers again within a second
- * after a restart. Use this function only for requests that are safe to repeat.
+ * Retries a request while it fails with `unavailable`. This covers short outages such as a restart of `pgcm supervise`,
+ * which takes up to a second. Use it only for idempotent requests.
  * @param signal ends the retries. The last error is then thrown.
  */
 export async function insist<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
@@ -49,7 +52,7 @@ export async function insist<T>(signal: AbortSignal, ask: () => Promise<T>): Pro
 }
 
 /**
- * Waits until all promises have ended, even if one of them fails.
+ * Waits until all promises have settled, even if one of them fails.
  * @throws PgcmError with the text of every failure and the code of the first failure
  */
 export async function all(works: readonly Promise<unknown>[]): Promise<void> {

@@ -2,7 +2,7 @@ import { describeError, hasCode } from '../domain/errors.js';
 import type { SwitchoverContext } from './context.js';
 import type { PipelineResult } from './pipeline.js';
 
-/** The exit statuses of `pgcm failover`. The help of this command describes them. */
+/** The exit statuses of `pgcm failover`. See `pgcm failover --help` for their meanings. */
 export const exitStatus = {
   done: 0,
   unexpected: 1,
@@ -19,7 +19,7 @@ export interface Outcome {
   readonly message: string;
 }
 
-/** The Unix signal that ended a run, and the exit status that shells expect after this signal. */
+/** The Unix signal that interrupted the switchover, and the exit status that shells expect after this signal. */
 export interface Interrupt {
   readonly name: string;
   readonly status: number;
@@ -45,11 +45,11 @@ export function outcomeOf(
     const also = left === '' ? '' : `; the clean-up also failed: ${left}`;
     const now =
       writable === undefined
-        ? 'pgcm does not know to which node it can send clients'
+        ? 'pgcm does not know which node to send clients to'
         : `${writable} accepts writes now`;
     return outcome(
       'failed-after-move',
-      `the move of the primary to ${target} was requested, but pgcm has not seen the end of the move: ${why}; ${now}${also}; to see the state of the cluster, run: pgcm status`,
+      `the move of the primary to ${target} was requested, but pgcm did not see the move finish: ${why}; ${now}${also}; to see the state of the cluster, run: pgcm status`,
     );
   }
   if (left !== '') {

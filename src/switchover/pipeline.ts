@@ -23,28 +23,28 @@ export interface Step<C> {
   /** What --dry-run prints about this step. */
   readonly describe: (context: C) => string;
   /**
-   * Undoes this step if the run fails. The undo is registered before the step runs. So a step that fails half-way
-   * is undone, too.
+   * Undoes this step if the switchover fails. The undo is registered before the step runs, so even a step that fails
+   * half-way is undone.
    */
   readonly undo?: Undo<C>;
   /**
-   * The name of an undo that this step replaces. For example, a successful run resumes the clients in a regular step.
-   * Once that step has begun, the undo `release` is no longer needed, and does not run.
+   * The name of an undo that this step replaces. For example, a successful switchover resumes the clients in a regular
+   * step. Once that step has begun, the undo that would resume them (`release`) is dropped.
    */
   readonly undoes?: string;
   /**
-   * Set if this step only checks the cluster or takes the lock. If the step fails with `refused` or `lock-held`, the
-   * outcome of the run is `refused`.
+   * Set if this step only checks the cluster or takes the lock. If the step fails with the error code `refused` or
+   * `lock-held`, the outcome of the switchover is `refused`.
    */
   readonly refuses?: true;
   /**
-   * Set if this step runs after the primary has moved, when the run can no longer be undone. So an interrupt does not
-   * end this step. If this step fails, the next steps still run, and the outcome of the run is `cleanup-left`.
+   * Set if this step cleans up after the primary has moved. By then it is too late to cancel the switchover, so Ctrl-C
+   * does not abort the step. If the step fails, the remaining steps still run, and the outcome is `cleanup-left`.
    */
   readonly cleanup?: true;
   /**
-   * The longest time that the step takes. Every step that may run after an interrupt declares this time, so that pgcm
-   * can tell the user how long the run may still take.
+   * The maximum duration of the step. Required for every step that can still run after Ctrl-C, so that pgcm can tell
+   * the user how much longer they may have to wait.
    */
   readonly timeout?: (context: C) => Milliseconds;
   /** @param signal is aborted by Ctrl-C or by the loss of the lock. It is never aborted if `cleanup` is set. */
@@ -52,14 +52,14 @@ export interface Step<C> {
 }
 
 export interface PipelineResult {
-  /** The step whose failure ended the run. Later steps did not run. A failed clean-up does not end the run. */
+  /** The step whose failure stopped the pipeline. Clean-up steps never stop it: see `cleanupFailures`. */
   readonly failure: { readonly step: string; readonly refuses: boolean; readonly error: unknown } | undefined;
   readonly cleanupFailures: readonly { readonly name: string; readonly error: unknown }[];
   /** Steps and undos, in the order in which they ran. */
   readonly steps: readonly StepReport[];
 }
 
-/** A step that ends at its timeout, even if its work ignores the signal. */
+/** Wraps a step so that it fails when its timeout expires, even if it ignores the abort signal. */
 export function bounded<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): Step<C> {
   return {
     ...step,
@@ -68,7 +68,10 @@ export function bounded<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): 
   };
 }
 
-/** Turns the undo of a step into a regular step. For example, a successful run must also end the pause. */
+/**
+ * Turns the undo of a step into a regular step. Use this for work that is also needed after a successful switchover,
+ * such as resuming the clients.
+ */
 export function undoing<C>({ name, undo }: Step<C>): Step<C> {
   if (undo === undefined) throw new PgcmError('internal', `the step ${name} has no undo`);
   return bounded({
@@ -82,11 +85,11 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
 }
 
 /**
- * Runs the steps in order. If a step fails, no later step runs, unless the failed step is a clean-up. At the end, all
- * undos that are still registered run, even if some of them fail. The undo that releases the clients runs first. The
- * other undos follow, beginning with the undo of the latest step.
+ * Runs the steps in order. A failed step stops the pipeline, unless it is a clean-up step. At the end, all undos that
+ * are still registered run, even if some of them fail. The undo that releases the clients runs first. The other undos
+ * follow in reverse step order.
  *
- * @param signal ends the current step, unless this step is a clean-up
+ * @param signal aborts the current step, unless it is a clean-up step
  * @param onStep called each time a step begins, with this step and all later steps
  */
 export async function runPipeline<C>(
@@ -133,7 +136,7 @@ async function runStep<C>(step: Step<C>, context: C, signal: AbortSignal): Promi
 const stepEvents = { start: events.stepStart, end: events.stepEnd } as const;
 const undoEvents = { start: events.undoStart, end: events.undoEnd } as const;
 
-/** Logs and reports how long the work took. @returns the error of the work, if the work failed */
+/** Runs `work`, and records its duration in the log and in `reports`. Returns the error if `work` fails. */
 async function timed(
   name: string,
   reports: StepReport[],

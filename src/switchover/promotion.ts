@@ -13,8 +13,8 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * pgcm asks the target (the future primary) whether it accepts writes, even before etcd names it as primary. The target
- * delays its answer to this probe until it is promoted, but at most for this long.
+ * pgcm asks the target (the future primary) whether it accepts writes, even before etcd names it as primary. This probe
+ * is a long poll: the target answers as soon as it is promoted, or after this time at the latest.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
@@ -22,7 +22,7 @@ const EARLY_INTERVAL: Milliseconds = 30;
 /** A successful probe stays valid for this long, so pgcm does not have to repeat it. */
 const FRESH: Milliseconds = 500;
 
-/** Waits until etcd names the target as primary, and the target accepts writes. @returns the new entry in etcd */
+/** Waits until etcd names the target as primary, and the target accepts writes. @returns the new route */
 export async function untilPrimary(
   context: SwitchoverContext,
   target: Located,
@@ -42,7 +42,7 @@ export async function untilPrimary(
     if (!prober.isFresh) await untilTakesWrites(context, target, signal);
     return route;
   } finally {
-    published.abort(new PgcmError('aborted', 'the target is published'));
+    published.abort(new PgcmError('aborted', 'no longer waiting for the promotion of the target'));
   }
 }
 
@@ -105,7 +105,7 @@ async function untilPublished(
   }, signal);
 }
 
-/** Waits until the target accepts writes. Its address in etcd does not prove this. */
+/** Waits until the target accepts writes. The route in etcd may point to the target before then. */
 async function untilTakesWrites(
   context: SwitchoverContext,
   target: Located,

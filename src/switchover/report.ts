@@ -45,15 +45,15 @@ function toOf({ plan, move }: SwitchoverContext): SwitchoverReport['to'] {
 }
 
 /**
- * The longest wait of a client, according to the proxies. Undefined: no proxy that took part in the pause is registered
- * now.
+ * The longest wait of a client, according to the proxies. Returns undefined if none of the proxies that paused is still
+ * registered in etcd.
  */
 function longestWait({ watched, pausing }: SwitchoverContext): Milliseconds | undefined {
   const states = watched?.proxies.newest?.proxies.filter(({ id }) => pausing?.proxies.has(id)) ?? [];
   return states.length === 0 ? undefined : Math.max(...states.map(({ longestWait: wait }) => wait));
 }
 
-/** How long clients were paused, and how long they waited. @param format writes a duration as text */
+/** How long clients were paused, and how long they waited. */
 export function describePause(
   { pause, longestWait: wait }: SwitchoverReport,
   format: (span: Milliseconds) => string,

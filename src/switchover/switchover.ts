@@ -35,11 +35,11 @@ export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
 export interface Interruption {
   /** Aborted when the user interrupts pgcm, for example with Ctrl-C. */
   readonly signal: AbortSignal;
-  /** Returns the name and the exit status of the Unix signal that caused the abort. */
+  /** Returns the name of the Unix signal that caused the abort, and the matching exit status. */
   readonly of: (reason: unknown) => Interrupt;
 }
 
-/** Runs a switchover to its end and stores its report. @param steps only tests replace the steps */
+/** Runs a switchover to completion and stores its report. The `steps` parameter exists for tests. */
 export async function runSwitchover(
   context: SwitchoverContext,
   interruption: Interruption,
@@ -70,8 +70,8 @@ export async function runSwitchover(
 }
 
 /**
- * After the move has begun, the first interrupt does not stop the run. This function logs why the run was interrupted,
- * why pgcm continues, and how long the run may still take.
+ * Once pgcm has started to move the primary, a single interrupt (Ctrl-C) no longer stops the run. This function logs
+ * why the run was interrupted, why pgcm continues, and how long the run may still take.
  */
 function logWhatGoesOn(
   context: SwitchoverContext,
@@ -80,16 +80,16 @@ function logWhatGoesOn(
 ): void {
   const { move, log, options } = context;
   if (move.kind === 'not-begun') return;
-  // At the end, pgcm stores the report. This takes up to etcd-timeout.
+  // The sum includes one etcd-timeout for storing the report at the end.
   const most = unfinished.reduce((sum, { timeout }) => sum + (timeout?.(context) ?? 0), options.etcdTimeout);
   const names = unfinished.map(({ name }) => name).join(', ');
   const what =
     move.kind === 'done'
-      ? `the primary has been moved, and pgcm still runs the remaining steps (${names})`
-      : 'the move of the primary has begun, and pgcm completes it, because a move must not stop half-way';
+      ? `the primary has been moved, and pgcm will still run the remaining steps (${names})`
+      : 'pgcm is already moving the primary and will finish, because a move must not stop half-way';
   const next = hasCode(reason, 'lock-lost')
     ? 'without the failover lock, the nodes refuse the remaining requests'
-    : 'a second Ctrl-C ends pgcm immediately';
+    : 'a second Ctrl-C kills pgcm immediately';
   log.warn(
     events.failoverInterrupted,
     { reason: describeError(reason), step: unfinished[0]?.name, at_most: formatDuration(most) },

@@ -15,12 +15,12 @@ export class Watched<T> {
   constructor(what: string, follow: (onValue: (value: T) => void, signal: AbortSignal) => Promise<void>) {
     this.#what = what;
     this.#following = follow((value) => this.#latest.set({ value }), this.#stop.signal);
-    // close() reports an error of the watch. Without this line, Node.js would end the process when the error occurs.
+    // Avoid an unhandled rejection, which would crash the process. If the watch fails, close() throws the error.
     this.#following.catch(() => undefined);
   }
 
   /**
-   * Returns the newest value. If there is no value yet, waits until there is a value.
+   * Returns the newest value. If none has arrived yet, waits for the first one.
    * @throws PgcmError `timed-out` if there was no value in time
    */
   async first(timeout: Milliseconds, signal: AbortSignal): Promise<T> {
@@ -30,7 +30,7 @@ export class Watched<T> {
   }
 
   /**
-   * Applies `test` to the newest value, and again when the value has changed, until `test` returns a result.
+   * Calls test() with the newest value, now and after each change, until it returns something other than undefined.
    * @throws the error that `test` throws, or an error with the signal's reason after an abort
    */
   async until<R>(test: (value: T) => R | undefined, signal: AbortSignal): Promise<R> {

@@ -21,7 +21,7 @@ export type Page = (query: URLSearchParams) => Reply | Promise<Reply>;
 export interface HttpServerOptions {
   /** The value of the option http-address. Used only in messages. */
   readonly address: string;
-  /** Undefined: all addresses of this machine. */
+  /** The address to listen on. If it is undefined, the server listens on all interfaces. */
   readonly host: string | undefined;
   readonly port: number;
   readonly pages: ReadonlyMap<string, Page>;
@@ -33,14 +33,14 @@ export interface HttpServer extends Service {
   readonly listening: Promise<number>;
 }
 
-/** The time limit for receiving a request. A health check has only one line and a few headers. */
+/** The time limit for receiving a request. It can be short, because a health check request is tiny. */
 const HEADERS_WITHIN: Milliseconds = 2_000;
 const IDLE: Milliseconds = 10_000;
 const LARGEST_HEADERS = 4_096;
 const LONGEST_URL = 1_024;
-/** The maximum number of connections. All load balancers and Prometheus together need fewer. */
+/** The maximum number of open connections. This is plenty for load balancer health checks and Prometheus. */
 const MOST_CONNECTIONS = 128;
-/** How long a shutdown waits for answers that are still being sent. These answers need only milliseconds. */
+/** How long a shutdown waits for responses in flight. Sending one normally takes only a few milliseconds. */
 const SHUTDOWN_GRACE: Milliseconds = 250;
 
 const NO_QUERY = new URLSearchParams();
@@ -71,7 +71,7 @@ export function httpServer(options: HttpServerOptions): HttpServer {
       // Closes connections without traffic, for example if a client does not read the answer.
       server.setTimeout(IDLE);
       const port = await listen(server, options);
-      // Errors of single connections do not end the server.
+      // An error on one connection must not bring down the server.
       server.on('error', (error) => options.log.warn(events.serverRequest, { error: describeError(error) }));
       options.log.info(events.serverListen, { address: options.address, port, protocol: 'http' });
       onListening(port);
@@ -162,7 +162,7 @@ export function plain(status: number, line: string): Reply {
   return { status, type: 'text/plain; charset=utf-8', body: `${line}\n` };
 }
 
-/** Closes idle connections immediately, and all other connections after a moment. */
+/** Closes idle connections immediately, and all other connections after SHUTDOWN_GRACE at the latest. */
 async function shutdown(server: Server): Promise<void> {
   const cut = setTimeout(() => server.closeAllConnections(), SHUTDOWN_GRACE);
   await new Promise<void>((resolve) => {

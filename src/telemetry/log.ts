@@ -29,7 +29,8 @@ export function createLog({ write, format }: LogOptions): Log {
 }
 
 /**
- * Merges the common fields from `with()` and the fields of the event. Otherwise pino could write the same field twice.
+ * Merges the common fields from `with()` and the fields of the event. A child logger of pino would write a field twice
+ * if both contain it.
  */
 function wrap(logger: Logger, common: Fields): Log {
   const at =
@@ -53,7 +54,7 @@ function plain(fields: Fields): Record<string, unknown> {
   );
 }
 
-/** Returns a number, or a text if the value is above 2^53, where JSON numbers are not exact. */
+/** Converts the value to a number. Values above 2^53 become strings, because a JSON number would lose precision. */
 function exact(value: bigint): number | string {
   return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
 }
@@ -62,7 +63,7 @@ function exact(value: bigint): number | string {
 export function toLogfmt(record: unknown): string {
   if (typeof record !== 'object' || record === null) return String(record);
   const { ts, level, event, ...rest } = record as Record<string, unknown>;
-  // Do not print the level info, so that the other levels stand out.
+  // Leave out `level=info`, so that the other levels stand out.
   const shown = { ts, ...(level === 'info' ? {} : { level }), event, ...rest };
   return Object.entries(shown)
     .filter(([, value]) => value !== undefined)

@@ -47,8 +47,8 @@ function bytes(text: string): number | undefined {
 }
 
 /**
- * The metrics for Prometheus. Each request reads them from the state of the daemon. The library prom-client is loaded
- * at the first request, to save memory where nobody reads the metrics.
+ * The metrics for Prometheus. Each request reads them from the state of the daemon. prom-client is loaded on the first
+ * request, which saves memory if the metrics are never scraped.
  *
  * @param onRead called at each request
  */
@@ -62,7 +62,10 @@ export function metricsPage(metrics: readonly Metric[], onRead: () => void = () 
   };
 }
 
-/** Creates a new registry, because all daemons in a process would share the global registry. */
+/**
+ * Creates a new registry, because prom-client's global one would mix the metrics of daemons that run in the same
+ * process.
+ */
 async function registryOf(metrics: readonly Metric[]): Promise<Registry> {
   // Import only parts of prom-client. The whole package would need up to 8 MB more memory.
   const { default: Counter } = await import('prom-client/lib/counter.js');
@@ -77,7 +80,7 @@ async function registryOf(metrics: readonly Metric[]): Promise<Registry> {
         collect() {
           this.reset();
           const samples = read();
-          // `reset` sets a metric without labels to 0. If it has no value now, remove this 0.
+          // `reset()` sets an unlabelled gauge to 0. If there is no sample, report no value instead of 0.
           if (samples.length === 0 && labels.length === 0) this.remove();
           for (const sample of samples) this.set({ ...sample.labels }, sample.value);
         },

@@ -32,9 +32,9 @@ export function processMetrics(version: string, vitals: Vitals): readonly Metric
 export interface Source {
   readonly name: string;
   /**
-   * When the source (for example etcd or PostgreSQL) last answered, on the monotonic clock. Undefined: it never
-   * answered. For the source `pgbouncer` of `pgcm proxy`, this is the last time when every PgBouncer pointed to the
-   * primary that etcd names.
+   * When the source (for example etcd or PostgreSQL) last answered, on the monotonic clock. Returns undefined if it has
+   * never answered. In `pgcm proxy`, the `pgbouncer` source is special: it reports when all PgBouncers last pointed to
+   * the current primary.
    */
   readonly heardAt: () => Milliseconds | undefined;
 }
@@ -55,8 +55,8 @@ export function sourceMetric(sources: readonly Source[]): Metric {
   return gaugeBy(
     'source',
     'pgcm_source_age_seconds',
-    'Time since each source, for example etcd or PostgreSQL, last answered. No sample for a source that has never ' +
-      'answered. For the source pgbouncer of pgcm proxy: time since all PgBouncers last led to the published ' +
+    'Time since each source, for example etcd or PostgreSQL, last answered. A source is omitted until it has ' +
+      'answered. In pgcm proxy, source=pgbouncer is the time since all PgBouncers last pointed to the published ' +
       'address of the primary.',
     () =>
       sources.map(({ name, heardAt }) => {

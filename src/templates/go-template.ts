@@ -7,11 +7,11 @@ export interface GoOnly {
 }
 
 export interface Translation {
-  /** Has the same length as the original, so that lines and columns in messages are right. */
+  /** The translated template. It is as long as the original, so error messages show the correct line and column. */
   readonly text: string;
   /**
-   * Whether the template contains a comment in Go's form. If such a comment is alone on its line, Handlebars would
-   * remove the whole line, but Go does not.
+   * Whether the template contains a Go-style comment. If such a comment is alone on its line, Handlebars would remove
+   * the whole line, whereas Go keeps the line break.
    */
   readonly hasGoComment: boolean;
   /** The first text in double braces that cannot be translated. */
@@ -29,9 +29,9 @@ const GO_WORDS =
   /^(?:if|range|with|end|define|template|block|break|continue|and|or|not|eq|ne|lt|le|gt|ge|len|index|slice|html|js|urlquery|call|print|printf|println)\b/;
 
 /**
- * Translates the placeholders and comments of Go's text/template into the syntax of Handlebars. Templates that were
- * written for pgsql-cluster-manager, the predecessor of pgcm, contain placeholders such as `{{.Host}}` or `{{- .Host
- * -}}`. Everything else stays unchanged.
+ * Translates the placeholders and comments of Go's text/template into the syntax of Handlebars. Everything else stays
+ * unchanged. This lets pgcm read templates written for its predecessor, pgsql-cluster-manager, which use placeholders
+ * such as `{{.Host}}` or `{{- .Host -}}`.
  */
 export function fromGoTemplate(text: string): Translation {
   let hasGoComment = false;

@@ -26,7 +26,7 @@ import { abortError } from '../util/deadline.js';
 /** The mode of a new file, which may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
 
-/** After this time, a temporary file of another process counts as abandoned even if that process lives. */
+/** A temporary file older than this counts as abandoned, even if the process that created it is still running. */
 const TEMPORARY_IS_STALE_AFTER = 60_000;
 
 // These two functions are faster than the FileHandles of node:fs/promises.
@@ -35,7 +35,7 @@ const flush = promisify(fsync);
 
 let count = 0;
 
-/** The files for which this process has already removed old temporary files. */
+/** The target paths whose leftover temporary files this process has already cleaned up. */
 const swept = new Set<string>();
 
 /** Undefined attributes are taken from the file that is replaced. */
@@ -62,7 +62,7 @@ export interface Replacing {
  * Most calls here are synchronous, because that is faster on a busy machine, and paused clients wait for this write
  * during a switchover. Only calls that could block on a stalled disk are asynchronous.
  *
- * @param signal checked before the rename, so that an aborted call changes nothing later
+ * @param signal if it is aborted before the rename, the old file stays in place
  * @throws PgcmError `unavailable` if the file could not be replaced, or if a step after the replacement failed
  */
 export async function writeConfigFile(
@@ -149,7 +149,7 @@ async function writeTemporary(
   const { O_CREAT, O_EXCL, O_WRONLY } = constants;
   const file = await openFile(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
   try {
-    // This call may be synchronous, because it only copies a few kilobytes to the kernel. Only the flush below waits
+    // A synchronous call is fine here, because it only copies a few kilobytes to the kernel. Only the flush below waits
     // for the disk.
     writeFileSync(file, content);
     setAttributes(file, existing, attributes);
@@ -167,7 +167,7 @@ function setAttributes(file: number, existing: Stats | undefined, { uid, gid, mo
   fchmodSync(file, mode ?? (existing === undefined ? MODE_WHEN_NEW : existing.mode & 0o7777));
 }
 
-/** The renamed file survives a power loss only after the folder was flushed to the disk. */
+/** Calls fsync on the folder, so that the rename survives a power loss. */
 async function flushFolder(folder: string): Promise<void> {
   try {
     const handle = openSync(folder, constants.O_RDONLY);
@@ -238,7 +238,7 @@ function isAlive(process: number): boolean {
     kill(process, 0);
     return true;
   } catch (error) {
-    // EPERM: the process lives, and belongs to another user.
+    // EPERM: the process exists, but belongs to another user.
     return hasSystemCode(error, 'EPERM');
   }
 }

@@ -10,15 +10,16 @@ export interface Mistake {
 }
 
 export interface NamesCheck {
-  /** The first mistake, in the order of the text. */
+  /** The first mistake in the template, if any. */
   readonly mistake: Mistake | undefined;
   /** Every name that the template uses. */
   readonly used: ReadonlySet<string>;
 }
 
 /**
- * Checks that every placeholder has a known name, and that optional values are used only inside an #if. The strict mode
- * of Handlebars notices unknown names only while rendering, and not inside blocks.
+ * Checks that every placeholder in a Handlebars template has a known name, and that optional values are used only
+ * inside an #if. Handlebars' strict mode is not enough: it checks names only at render time, and misses those inside
+ * blocks.
  */
 export function checkNames(tree: hbs.AST.Program, names: Shape): NamesCheck {
   const used = new Set<string>();
@@ -41,9 +42,9 @@ class Found extends Error {
 }
 
 interface Walk {
-  /** The shape of `this` at each level. Each #each adds a level at the end. */
+  /** The type of `{{this}}` at each nesting level, outermost first. An #each block adds one level. */
   readonly scopes: readonly Shape[];
-  /** The paths that an enclosing #if has checked. */
+  /** The paths (dotted names) that are known to have a value, because an enclosing #if tests them. */
   readonly present: ReadonlySet<string>;
   readonly used: Set<string>;
 }
@@ -130,7 +131,9 @@ interface Resolved {
   readonly key: string;
 }
 
-/** @throws Found if the path does not exist here, or if a part of the path may be missing */
+/**
+ * @throws a `Found` error if the path is unknown in this scope, or reads a field of an optional object without an #if
+ */
 function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk): Resolved {
   const unknown = (): Found =>
     new Found(path, `there is no name ${quote(path.original)} here; use one of ${known(scopes).join(', ')}`);
@@ -151,7 +154,7 @@ function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk):
     shape = shape?.kind === 'fields' && Object.hasOwn(shape.fields, part) ? shape.fields[part] : undefined;
     key = `${key}.${part}`;
   }
-  // A path may end at an object only if that object is optional, as in {{#if Sync}}.
+  // A whole object has only one valid use: testing whether an optional object exists, as in {{#if Sync}}.
   if (shape === undefined || (shape.kind === 'fields' && shape.optional !== true)) throw unknown();
   used.add(path.original);
   if (at === 0 && parts[0] !== undefined) used.add(parts[0]);

@@ -9,15 +9,16 @@ export interface TemplateFileOptions {
   readonly path: string;
   /** The time limit for reading the file. */
   readonly timeout: Milliseconds;
-  /** The option that names the file, for messages. */
+  /** The name of the option that `path` came from. Used in error messages. */
   readonly option: string;
-  /** An additional check. @throws PgcmError `bad-template` */
+  /** Validates the template after it has been compiled. @throws PgcmError `bad-template` */
   readonly vet?: (template: Template) => void;
 }
 
 /**
- * A template on the disk. Before each use, the file is read again if it has changed. If the new version is invalid, the
- * last valid version stays in use. Otherwise a typing mistake could prevent clients from reaching a new primary.
+ * A template file, such as the one for PgBouncer's configuration. Before each use, the file is read again if it has
+ * changed. If the new version is invalid, the last valid version stays in use. Otherwise a typo could prevent clients
+ * from reaching a new primary.
  */
 export class TemplateFile {
   readonly #options: TemplateFileOptions;
@@ -37,7 +38,7 @@ export class TemplateFile {
     return this.#source.compiled;
   }
 
-  /** @returns why the file on the disk cannot be used; undefined: it is used */
+  /** @returns an error message if the current version of the file is unusable, otherwise undefined */
   async refresh(signal: AbortSignal): Promise<string | undefined> {
     // Do not read an unchanged file again. During a switchover, that would make paused clients wait longer.
     const stamp = stampOf(this.#options.path);
@@ -53,14 +54,14 @@ export class TemplateFile {
 }
 
 interface Source {
-  /** See stampOf. Taken before the file was read. */
+  /** The result of `stampOf()` just before the file was read. */
   readonly stamp: string | undefined;
   readonly text: string;
   readonly compiled: Template;
 }
 
 /**
- * @param known the last result. It is returned again if the text has not changed, because compiling would delay a
+ * @param known the previous result. It is reused if the text has not changed, because compiling would delay a
  *   switchover.
  */
 async function readTemplate(
@@ -83,7 +84,7 @@ async function readTemplate(
   return { stamp, text, compiled };
 }
 
-/** Returns a text that changes with every change of the file. Undefined if the file is missing. */
+/** Returns a fingerprint that changes whenever the file does. Undefined if the file is missing. */
 function stampOf(path: string): string | undefined {
   try {
     const { ino, size, mtimeNs, ctimeNs } = statSync(path, { bigint: true });

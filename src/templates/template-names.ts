@@ -1,7 +1,7 @@
 import { parseAddress, type Address } from '../domain/address.js';
 import type { RouteView, ViewedMember } from '../domain/route-view.js';
 
-/** The type of a template variable: a text, a list for #each, or an object with fields. */
+/** The type of a template variable: a string, a list for #each, or an object with fields. */
 export type Shape = (
   | { readonly kind: 'text' }
   | { readonly kind: 'list'; readonly item: Shape }
@@ -29,7 +29,7 @@ const members: Shape = { kind: 'list', item: member };
 
 /**
  * Every name that a template may use. pgcm refuses other names, because Handlebars would replace a misspelt name with
- * an empty text. With an empty `host=`, PgBouncer would connect to its own machine.
+ * an empty string. With an empty `host=`, PgBouncer would connect to its own machine.
  */
 export const templateNames = {
   kind: 'fields',
@@ -48,7 +48,10 @@ export const templateNames = {
   },
 } as const satisfies Shape;
 
-/** The names with their values, as plain objects, because Handlebars ignores getters and Maps. */
+/**
+ * Returns the values of the template variables. They must be plain objects, because Handlebars ignores getters and
+ * Maps.
+ */
 export function templateContext(view: RouteView): Record<keyof typeof templateNames.fields, unknown> {
   const { host, sync, standbys, replicas, cluster } = view;
   return {

@@ -13,12 +13,12 @@ export interface Template {
 }
 
 /**
- * Compiles a template. `{{Host}}` is the address of the primary. `{{host}}` means the same, and so does `{{.Host}}`,
- * the form used by pgsql-cluster-manager (the predecessor of pgcm). For the other names see template-names.ts. Nothing
- * is HTML-escaped.
+ * Compiles a Handlebars template, such as the one for pgbouncer.ini. `{{Host}}` is the address of the primary.
+ * `{{host}}` means the same, and so does `{{.Host}}`, the form used by pgsql-cluster-manager (the predecessor of pgcm).
+ * For the other template variables, see template-names.ts. Nothing is HTML-escaped.
  *
- * @param name the file, for messages
- * @throws PgcmError `bad-template` as `FILE:LINE:COLUMN: why`
+ * @param name the file name to show in error messages
+ * @throws PgcmError `bad-template`, with a message of the form `FILE:LINE:COLUMN: reason`
  */
 export function compileTemplate(source: string, name: string): Template {
   const { text, hasGoComment, goOnly } = fromGoTemplate(source);
@@ -27,7 +27,8 @@ export function compileTemplate(source: string, name: string): Template {
   const { mistake, used } = checkNames(tree, templateNames);
   if (mistake !== undefined) throw badTemplate(name, mistake);
   if (used.size === 0) {
-    const why = 'the template uses neither {{.Host}} nor another name, so the result would never change';
+    const why =
+      'the template uses neither {{.Host}} nor any other variable, so the result would never change';
     throw badTemplate(name, { line: 1, column: 1, why });
   }
   const render = Handlebars.create().compile<unknown>(tree, {
@@ -41,7 +42,7 @@ export function compileTemplate(source: string, name: string): Template {
     usesHost: used.has('Host') || used.has('host'),
   };
   try {
-    // Handlebars compiles a template at its first use. So use the template now to find its errors.
+    // Handlebars compiles lazily, so render the template once now to catch errors early.
     template.render(sampleView());
   } catch (error) {
     throw new PgcmError('bad-template', `${name}: ${describeError(error)}`, { cause: error });
@@ -53,7 +54,7 @@ function parse(text: string, name: string, ignoreStandalone: boolean): hbs.AST.P
   try {
     return Handlebars.parse(text, { ignoreStandalone });
   } catch (error) {
-    // Leave out `cause`, because an operator cannot understand the text of Handlebars.
+    // Leave out `cause`, because the original Handlebars error would only confuse an administrator.
     throw badTemplate(name, { ...parseErrorPosition(error), why: parseErrorText(error) });
   }
 }
@@ -85,8 +86,8 @@ interface Lexer {
 }
 
 /**
- * The message of Handlebars has several lines, and contains internal names such as OPEN_ENDBLOCK. This function
- * translates the message.
+ * Translates a Handlebars parse error into plain English. The original message spans several lines, and contains token
+ * names such as OPEN_ENDBLOCK.
  */
 function parseErrorText(error: unknown): string {
   const message = error instanceof Error ? error.message : describeError(error);

@@ -107,7 +107,7 @@ async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
   const pem = { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) };
   // Throws if the certificate or the key is invalid, or if they do not match.
   createSecureContext(pem);
-  // createSecureContext accepts an invalid CA file, but this constructor throws.
+  // createSecureContext accepts an invalid CA file, so validate it here: X509Certificate throws if it is invalid.
   if (ca !== undefined) new X509Certificate(ca);
   return pem;
 }

@@ -5,7 +5,7 @@ export function monotonic(): Milliseconds {
   return performance.now();
 }
 
-/** Limits a timer to 2^31-1 ms (24 days), because in Node, longer timers end immediately. */
+/** Limits a timer to 2^31-1 ms (24 days), because Node.js fires longer timers immediately. */
 export function timerSpan(ms: Milliseconds): Milliseconds {
   return Math.min(ms, 2 ** 31 - 1);
 }

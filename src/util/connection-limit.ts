@@ -8,7 +8,7 @@ export class ConnectionLimit {
   readonly #most: number;
   /** Idle connections. The connection that has been idle longest comes first. */
   readonly #idle = new Set<Socket>();
-  /** The number of requests that are being answered on each connection. */
+  /** The number of requests in flight on each connection. */
   readonly #busy = new Map<Socket, number>();
 
   constructor(most: number) {
@@ -30,7 +30,7 @@ export class ConnectionLimit {
     socket.once('close', () => this.#forget(socket));
   }
 
-  /** Called for each request. @returns a function to call after the answer */
+  /** Called for each request. @returns a function to call once the response has been sent */
   begin(socket: Socket): () => void {
     this.#idle.delete(socket);
     this.#busy.set(socket, (this.#busy.get(socket) ?? 0) + 1);

@@ -4,7 +4,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { timerSpan } from './clock.js';
 import { formatDuration } from './durations.js';
 
-/** The functions below give `work` a signal. After a timeout, this error is the reason why the signal is aborted. */
+/** On a timeout, runWithDeadline() and runUntil() set this error as the `reason` of their AbortSignal. */
 export class DeadlinePassed extends PgcmError {
   constructor(what: string, ms: Milliseconds) {
     super('timed-out', `${what}: no answer within ${formatDuration(ms)}`);
@@ -13,7 +13,7 @@ export class DeadlinePassed extends PgcmError {
 }
 
 /**
- * The error to throw after a signal was aborted: the reason of the signal if it is a PgcmError, otherwise `aborted`.
+ * Returns `signal.reason` if it is a PgcmError. Otherwise wraps it in a PgcmError with the code `aborted`.
  */
 export function abortError(signal: AbortSignal, what: string): PgcmError {
   if (signal.reason instanceof PgcmError) return signal.reason;
@@ -47,17 +47,16 @@ export async function runWithDeadline<T>(
     const timer = setTimeout(() => end(new DeadlinePassed(what, ms)), timerSpan(ms));
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
-    // `start` is an async function. So if `work` throws an error instead of returning a promise, the result is also a
-    // rejected promise.
+    // The async wrapper turns a synchronous exception from `work` into a rejected promise.
     const start = async (): Promise<T> => await work(controller.signal);
     start().finally(stop).then(resolve, reject);
   });
 }
 
 /**
- * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. This
- * function waits until `work` has ended. So `work` must stop when its signal is aborted, and must report a timeout
- * itself. `late` tells whether the time is over.
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. Unlike
+ * runWithDeadline(), this function always waits for `work` to finish. So `work` must stop when its signal is aborted,
+ * and must report a timeout itself. `late()` returns true once the deadline has passed.
  */
 export async function runUntil<T>(
   what: string,

@@ -7,7 +7,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { timerSpan } from './clock.js';
 import { formatDuration } from './durations.js';
 
-/** How long to wait for a killed program to end. */
+/** How long to wait for a killed program to exit. */
 const KILL_GRACE: Milliseconds = 500;
 
 export interface ExecOptions {
@@ -17,9 +17,9 @@ export interface ExecOptions {
   readonly maxOutput?: number;
   /** The standard input. */
   readonly input?: string;
-  /** Names the call in messages. Default: the program with its arguments. */
+  /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
-  /** Gets the standard error while the program runs. */
+  /** Called with each chunk that the program writes to stderr. */
   readonly onError?: (text: string) => void;
 }
 
@@ -30,10 +30,10 @@ export interface ExecResult {
 }
 
 /**
- * Runs a program without a shell and waits for its end. After a timeout or an abort, kills its whole process group.
+ * Runs a program without a shell and waits for it to exit. After a timeout or an abort, kills its whole process group.
  *
- * @throws PgcmError `unavailable` if it cannot be started or is ended by a signal, `timed-out`, `aborted`,
- *   `invalid-answer` if it prints more than maxOutput (by default 4 Mi characters)
+ * @throws PgcmError `unavailable` if the program cannot be started or dies from a signal; `timed-out` on timeout;
+ * `aborted` on abort; `invalid-answer` if the output exceeds maxOutput (default: about 4 million characters)
  */
 export function exec(file: string, args: readonly string[], options: ExecOptions): Promise<ExecResult> {
   const what = nameOf(file, args, options);
@@ -43,7 +43,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
     // `detached` creates a process group, which can be killed as a whole.
     const stdin = options.input === undefined ? 'ignore' : 'pipe';
     const child = spawn(file, args, { stdio: [stdin, 'pipe', 'pipe'], detached: true });
-    // A program may end before it has read everything.
+    // Ignore write errors: the program may exit before it has read all its input.
     child.stdin?.on('error', () => undefined).end(options.input);
     // If this process has run out of file descriptors, the pipes are undefined. Node's types do not show this.
     const pipes: Partial<Record<'stdout' | 'stderr', Readable | null>> = child;
@@ -60,7 +60,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       if (ended !== undefined) return;
       ended = error;
       if (child.pid !== undefined) killGroup(child.pid);
-      // A child process in another process group survives the kill, and so does a program that waits for a dead disk.
+      // A child process in another process group survives the kill, and so does a program stuck in disk I/O.
       // The caller must not wait for such processes.
       pipes.stdout?.destroy();
       pipes.stderr?.destroy();
@@ -120,7 +120,7 @@ function killGroup(pid: number): void {
   try {
     kill(-pid, 'SIGKILL');
   } catch {
-    // ESRCH: the program has already ended.
+    // ESRCH: the program has already exited.
   }
 }
 

@@ -5,7 +5,7 @@ import { monotonic } from './clock.js';
 /** If an iteration of the event loop takes longer than this, the process has other work. */
 const BUSY: Milliseconds = 5;
 
-/** Waits until this process has no other work, for `ms` at most. Call this before work that is not urgent. */
+/** Waits up to `ms` milliseconds for this process to become idle. Call this before work that is not urgent. */
 export async function untilIdle(ms: Milliseconds): Promise<void> {
   const end = monotonic() + ms;
   for (let turn = monotonic(), now = turn; now < end; turn = now) {

@@ -2,8 +2,8 @@ import { setMaxListeners } from 'node:events';
 import { PgcmError } from '../domain/errors.js';
 
 /**
- * The signals that end pgcm, with the exit status after an interruption (128 plus the number of the signal). SIGHUP
- * comes when the ssh session of a running failover is lost.
+ * The signals that interrupt pgcm, and the exit status for each (128 plus the signal number). `pgcm failover` receives
+ * SIGHUP if the ssh session that it runs in is disconnected.
  */
 export const interruptStatus = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
 
@@ -29,8 +29,8 @@ export interface SignalSource {
 }
 
 /**
- * Creates an abort signal for the whole program. The first SIGHUP, SIGINT or SIGTERM aborts this signal, so that pgcm
- * can clean up. The second signal ends the process immediately.
+ * Creates the AbortSignal for the whole program. The first SIGHUP, SIGINT or SIGTERM triggers it, so that pgcm can
+ * clean up. On a second Unix signal, the process exits immediately.
  */
 export function abortOnSignals(source: SignalSource): AbortSignal {
   const interrupt = new AbortController();

@@ -21,14 +21,14 @@ export class Latest<T> {
   }
 
   /**
-   * Waits for the next `set`, for `ms` at most. Does not report earlier calls of `set`. So check `value` first, and do
-   * not await anything between this check and the call of `changed`.
+   * Waits up to `ms` milliseconds for the next `set()`. Earlier changes are not reported. To avoid missing one, check
+   * `value` first, then call `changed()` with no `await` in between.
    */
   changed(ms: number | undefined, signal: AbortSignal): Promise<'changed' | 'timed-out' | 'aborted'> {
     return anyChanged([this], signal, ms);
   }
 
-  /** Calls `wake` once, at the next `set`. @returns a function that cancels this */
+  /** Calls `wake` once, at the next `set`. @returns a function that unsubscribes */
   onNext(wake: () => void): () => void {
     this.#waiting.push(wake);
     return () => (this.#waiting = this.#waiting.filter((other) => other !== wake));
@@ -37,7 +37,7 @@ export class Latest<T> {
 
 type Changing = Pick<Latest<unknown>, 'onNext'>;
 
-/** Waits for the next change of any of these values, for `ms` at most. See Latest.changed. */
+/** Waits up to `ms` milliseconds for any of these values to change. See Latest.changed. */
 export function anyChanged(
   latests: readonly Changing[],
   signal: AbortSignal,

@@ -22,7 +22,7 @@ export async function listens(
     };
     const onAbort = (): void =>
       end(() => reject(abortError(signal, `connecting to ${address}, port ${port}`)));
-    // If this process is too busy to read the answer, the port must not count as closed.
+    // A plain timer could fire just because this process was busy, and an open port would be reported as closed.
     const dropTimer = patientTimer(within, () => end(() => resolve(false)));
     signal.addEventListener('abort', onAbort, { once: true });
     socket.once('connect', () => end(() => resolve(true)));

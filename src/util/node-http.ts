@@ -2,7 +2,7 @@ import type * as Http from 'node:http';
 import { createRequire } from 'node:module';
 
 /**
- * Node's module for HTTP. An `import` of this module also loads the implementation of `fetch`, which takes 10 MB of
- * memory in each process. `require` avoids this.
+ * An `import` of `node:http` also loads the implementation of `fetch`, which takes 10 MB of memory in each process.
+ * `require` avoids this.
  */
 export const http = createRequire(import.meta.url)('node:http') as typeof Http;

@@ -10,7 +10,8 @@ export function packageFile(...path: readonly string[]): string {
   let folder = dirname(fileURLToPath(import.meta.url));
   while (!existsSync(join(folder, 'package.json'))) {
     const parent = dirname(folder);
-    if (parent === folder) throw new Error(`pgcm's package.json is not above ${import.meta.url}`);
+    if (parent === folder)
+      throw new Error(`pgcm's package.json was not found in any parent folder of ${import.meta.url}`);
     folder = parent;
   }
   return join(folder, ...path);

@@ -1,12 +1,12 @@
 import type { Milliseconds } from '../domain/time.js';
 
-/** One wait consists of this many normal timers, one after another. */
+/** `patientTimer` splits its timeout into this many consecutive calls of `setTimeout`. */
 const SLICES = 4;
 
 /**
  * A timeout for answers from other hosts. An answer may arrive while this process is frozen. When the process
- * continues, a normal timer could fire before the answer is read. This timer fires only after the process has read its
- * sockets several times.
+ * continues, a normal timer could fire before the answer is read. `patientTimer` fires only after the process has read
+ * its sockets several times.
  *
  * @returns a function that cancels the timer
  */

@@ -13,7 +13,7 @@ export function backoffDelay(attempt: number, { min, max }: Backoff): Millisecon
 }
 
 /**
- * Repeats `work` until it succeeds or the signal is aborted.
+ * Retries `work` until it succeeds or the signal is aborted.
  * @param onError called after each error, with the delay until the next attempt
  * @returns undefined if the signal was aborted
  */
@@ -27,7 +27,7 @@ export async function retryForever<T>(
     try {
       return { value: await work(signal) };
     } catch (error) {
-      // The signal may have been aborted while work was awaited.
+      // The signal may have been aborted while `work` was running.
       if ((signal as { aborted: boolean }).aborted) return undefined;
       const delay = backoffDelay(attempt, backoff);
       onError(error, delay, attempt);

@@ -13,15 +13,15 @@ export interface NotifyEnvironment {
 export interface NotifyOptions {
   /** READY=1 is sent when this promise resolves. By default the daemon is ready as soon as it runs. */
   readonly ready?: Promise<unknown> | undefined;
-  /** Returns why the daemon is stuck, or undefined if it works. A stuck daemon sends no watchdog messages. */
+  /** Returns why the daemon is stuck, or undefined if it is healthy. A stuck daemon sends no watchdog messages. */
   readonly stuck?: () => string | undefined;
 }
 
 /**
- * Tells the service manager when the daemon is ready, and then sends regular watchdog messages. Node cannot write to
- * the socket of the service manager, so this function runs systemd-notify. The unit needs NotifyAccess=all for that.
+ * Tells systemd when the daemon is ready, and then sends regular watchdog messages. Node.js cannot write to systemd's
+ * notification socket, so this function runs systemd-notify. The unit needs NotifyAccess=all for that.
  *
- * @returns undefined if the service manager does not want such messages
+ * @returns undefined if NOTIFY_SOCKET is not set, which means that systemd expects no notifications
  */
 export function sdNotify(
   env: NotifyEnvironment,

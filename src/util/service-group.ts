@@ -13,8 +13,8 @@ export interface ServiceFailure {
 }
 
 /**
- * Runs all services until the signal is aborted, or until one of them ends. Then stops the services that still run, and
- * waits until they have ended.
+ * Runs all services until the signal is aborted, or until one service returns or throws. Then stops the remaining
+ * services and waits for them to finish.
  *
  * @returns all failures, in the order in which they occurred. The error `aborted` from a stopped service does not count
  * as a failure.

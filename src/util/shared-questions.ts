@@ -19,7 +19,7 @@ export class SharedQuestions {
 
   /**
    * @param what the name of the question
-   * @param signal ends the wait of this caller. The work is aborted when no caller waits for it.
+   * @param signal cancels only this caller's wait. The work itself is aborted once all callers have given up.
    */
   async ask<T>(what: string, signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const round = this.#next.get(what) ?? this.#plan(what, work);

@@ -3,18 +3,18 @@ import { setFlagsFromString } from 'node:v8';
 const DEFAULT_GROWTH = 2;
 
 /**
- * Loads modules without letting the young generation of V8's heap grow. Otherwise this space would grow to 32 MB and
- * never shrink, because the objects of loaded modules are never freed.
+ * Loads modules without letting the young generation of V8's heap grow. V8 grows it when many objects survive garbage
+ * collection, as those of loaded modules do. It would reach 32 MB and never shrink.
  *
- * @param span With `for-good`, the space also stays small after the modules are loaded. This costs a fraction of a
- * millisecond for each megabyte that the process allocates.
+ * @param span With `for-good`, the young generation also stays small after the modules are loaded. This costs a
+ * fraction of a millisecond for each megabyte that the process allocates.
  */
 export async function loadInSmallHeap<T>(
   load: () => Promise<T>,
   span: 'while-loading' | 'for-good',
 ): Promise<T> {
   setFlagsFromString('--semi-space-growth-factor=1');
-  // V8 then removes unused objects earlier. Without this flag, the process needs 8 MB more.
+  // This flag makes V8 collect garbage sooner. Without it, the process needs 8 MB more.
   setFlagsFromString('--optimize-for-size');
   try {
     return await load();

@@ -9,9 +9,9 @@ import { LogOnce } from './log-once.js';
 const TIMEOUT: Milliseconds = 2_000;
 
 /**
- * Closes the connections of this host to a host that no longer answers. Programs that wait for an answer get an error
- * immediately, instead of waiting for the timeout of TCP. Without the capability CAP_NET_ADMIN, `ss --kill` has no
- * effect and reports no error, see ss(8).
+ * Kills the TCP connections from this host to an unresponsive host. Programs that are blocked on these connections get
+ * an error immediately, instead of waiting for the TCP timeout. Without the capability CAP_NET_ADMIN, `ss --kill` has
+ * no effect and reports no error, see ss(8).
  */
 export class SocketCutter {
   readonly #port: number;

@@ -2,13 +2,13 @@ import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 
 /**
- * The TLS server name for hosts that are IP addresses. Without this name, gRPC would send the IP address. RFC 6066
- * forbids that, and Node.js would print a warning. The servers ignore the name.
+ * A placeholder TLS server name (SNI), used when the host is given as an IP address. Without this name, gRPC would send
+ * the IP address. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the name.
  */
 const NO_NAME = 'address.invalid';
 
 export interface TlsHost {
-  /** For the gRPC channel. */
+  /** The options for the gRPC channel. */
   readonly channel: Readonly<Record<string, string>>;
   /** Checks the certificate against the real host. Ignores the TLS server name, which may be NO_NAME. */
   readonly verify: { checkServerIdentity(name: string, peer: PeerCertificate): Error | undefined };

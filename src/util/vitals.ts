@@ -13,8 +13,8 @@ interface Loop {
 
 /**
  * Checks that the loops of a daemon still work. Each loop reports every iteration, even a failed one. If a loop has
- * reported nothing for longer than an iteration can take, it is stuck. Then /healthz answers 503, and the service
- * manager restarts the daemon because its watchdog gets no messages.
+ * reported nothing for longer than an iteration can take, it is stuck. Then /healthz answers 503. The daemon also stops
+ * pinging the systemd watchdog, so systemd restarts it.
  */
 export class Vitals {
   readonly #loops: Loop[] = [];

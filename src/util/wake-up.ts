@@ -22,7 +22,10 @@ export class WakeUp {
     return how;
   }
 
-  /** Used to wait for several things at once: see anyChanged. */
+  /**
+   * Calls `wake` on a pending wake-up, or else on the next one. Returns a function that unsubscribes. `anyChanged` in
+   * latest.ts uses this to wait for several sources at once.
+   */
   onNext(wake: () => void): () => void {
     const wakeAndClear = (): void => {
       this.clear();

@@ -5,8 +5,8 @@ type WithoutUnit<K> = K extends `${infer Name}_ms` ? Name : K extends `${infer N
 type InProgram<Json> = { readonly [K in keyof Json as CamelCase<WithoutUnit<K>> & string]-?: Json[K] };
 
 /**
- * An object whose fields have other names in JSON than in the program. For example, the field `max_lag_bytes` in JSON
- * is `maxLag` in the program: in camel case and without the unit. A missing optional field becomes undefined.
+ * A schema for an object whose fields are named differently in JSON and in TypeScript. For example, the field
+ * `max_lag_bytes` in JSON becomes `maxLag` (camel case, no unit). A missing optional field becomes undefined.
  */
 export function object<S extends z.ZodRawShape>(
   shape: S,
@@ -29,7 +29,7 @@ export function object<S extends z.ZodRawShape>(
 type Sparse<T, K extends keyof T> = Omit<T, K> & { readonly [N in K]?: T[N] };
 
 /**
- * Leaves the fields in `names` out of the decoded object if they are undefined. Use this for fields that few clusters
+ * When decoding, omits each field listed in `names` if its value is undefined. Use this for fields that few clusters
  * need.
  */
 export function sparse<T extends object, Json, K extends keyof T>(

@@ -37,7 +37,7 @@ describe("pgcm's own resource agent without fencing", () => {
     await eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 180_000,
       every: 200,
-      what: 'the cluster has become complete again without help',
+      what: 'the cluster has fully recovered on its own',
     });
     for (const node of cluster.nodes)
       assert.equal(
@@ -67,7 +67,7 @@ describe("pgcm's own resource agent without fencing", () => {
     await eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 180_000,
       every: 200,
-      what: 'the cluster has become complete again without help',
+      what: 'the cluster has fully recovered on its own',
     });
     // The member must lower its score, because it may lack acknowledged commits.
     await eventually(async () => !(await isBest()), {

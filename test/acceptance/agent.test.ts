@@ -29,13 +29,13 @@ describe("pgcm's own resource agent on a real cluster", () => {
     eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 120_000,
       every: 200,
-      what: 'the cluster has become complete again without help',
+      what: 'the cluster has fully recovered by itself',
     });
 
   const sql = (node: string, query: string): Promise<string> =>
     cluster.output(node, ...asPostgres('psql', '-XAtc', query));
 
-  it('allows the promotion of two members only: the primary, and the standby for which every commit waits', async () => {
+  it('only the primary and the synchronous standby may be promoted', async () => {
     const primary = await cluster.primary();
     const { entitled, timeline } = await record();
     assert.deepEqual(Object.keys(entitled).sort(), [primary, await cluster.sync()].sort());
@@ -55,7 +55,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
     }
   });
 
-  it('after a power loss of the primary, another member is promoted, and the old primary rejoins when it has power again', async () => {
+  it('a primary that loses power is replaced, and rejoins after it boots', async () => {
     const lost = await cluster.primary();
     await sql(lost, 'CREATE TABLE kept AS SELECT 1 AS id');
     const { counter } = await record();
@@ -97,7 +97,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
     await whole();
   });
 
-  it('if etcd loses the list of promotable members, nobody is promoted until pgcm adopt recreates it', async () => {
+  it('if etcd loses the entitlement record, nobody is promoted until pgcm adopt recreates it', async () => {
     const primary = await cluster.primary();
     const others = cluster.nodes.filter((node) => node !== primary);
     await cluster.etcdctl('del', '/pgcm/entitlement');
@@ -120,7 +120,11 @@ describe("pgcm's own resource agent on a real cluster", () => {
       limit: 60_000,
       what: `PostgreSQL is down on ${others.join(' and ')}`,
     });
-    assert.equal((await cluster.view(primary)).primary, undefined, 'a member was promoted without a record');
+    assert.equal(
+      (await cluster.view(primary)).primary,
+      undefined,
+      'a member was promoted without an entitlement record',
+    );
     const adopted = await adopt();
     assert.equal(adopted.status, 0, `${adopted.stdout}${adopted.stderr}`);
     await eventually(async () => (await cluster.view(primary)).primary === primary, {

@@ -38,12 +38,12 @@ describe('pgcm cleanup on a real cluster', () => {
     assert.equal(
       await cluster.hasMoveRequest(),
       false,
-      'the cluster manager still has the request of the switchover',
+      'the cluster manager still has the request to move the primary',
     );
   }
 
-  it('changes nothing while a failover is running, and ends the pause of a failover that was killed', async () => {
-    // The failover stays in the step `pause`, because this step waits for the open transaction.
+  it('resumes paused clients only after pgcm failover has been killed', async () => {
+    // `pgcm failover` gets stuck in the step `pause`, because this step waits for the open transaction.
     const session = await Session.open(cluster.playground, 'pg01');
     try {
       await session.query('create table held(id int); begin; insert into held values (1)');
@@ -57,7 +57,7 @@ describe('pgcm cleanup on a real cluster', () => {
       const refused = await cleanup();
       assert.equal(refused.status, 3, refused.stderr);
       assert.match(refused.stderr, /switchover [0-9a-f-]{36} \(on client01, pid \d+, .*is running/);
-      assert.equal(await runs('app01'), false, 'pgcm cleanup was refused, but has ended the pause');
+      assert.equal(await runs('app01'), false, 'pgcm cleanup refused to run, but resumed the clients anyway');
 
       held.run.signal('SIGKILL');
       assert.equal(await held.run.status(), -1);
@@ -81,7 +81,7 @@ describe('pgcm cleanup on a real cluster', () => {
     await assertNothingLeft();
   });
 
-  it('cleans up after a failover that was killed while the primary moved', async () => {
+  it('cleans up after pgcm failover was killed while moving the primary', async () => {
     const { run } = await HeldRun.at(cluster, 'migrate', 'answer', { args: ['--force'] });
     run.signal('SIGKILL');
     assert.equal(await run.status(), -1);
@@ -95,7 +95,7 @@ describe('pgcm cleanup on a real cluster', () => {
           if ((await cluster.leadsTo(bouncer)) !== primary) return false;
         return true;
       },
-      { limit: 60_000, what: 'every PgBouncer leads to the primary' },
+      { limit: 60_000, what: 'every PgBouncer points to the primary' },
     );
   });
 

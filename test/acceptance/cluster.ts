@@ -42,9 +42,9 @@ export class Cluster {
 
   /**
    * Returns a cluster for tests that do not damage the cluster, its services or its programs. Several test files may
-   * use the same cluster, one after another. So the primary may have moved, and the history, counters and tables may
-   * not be empty.
-   * @param name the name of the playground if the test files do not share a cluster
+   * use the same cluster, one after another. So the primary may have moved, and earlier tests may have left switchover
+   * reports, counter values and table rows behind.
+   * @param name the name of the playground, used only if sharing is off (PGCM_TEST_SHARED is not set)
    */
   static shared(name: string): Promise<Cluster> {
     return Cluster.#shared(name, {});
@@ -106,7 +106,8 @@ export class Cluster {
 
   /**
    * Writes the route, which is the address of the primary in etcd. A large value goes to etcdctl through stdin, because
-   * it does not fit into an argument. Other values are arguments, because etcdctl refuses an empty stdin.
+   * it may not fit on the command line. A short value is passed as an argument, because it may be empty, and etcdctl
+   * rejects an empty stdin.
    */
   async putKey(value: string): Promise<void> {
     const put = ['env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, 'put', '--', '/master'];
@@ -123,7 +124,7 @@ export class Cluster {
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  /** The cluster as this node sees it. The default is a node that is switched on. */
+  /** The cluster state as seen from `node`. Defaults to the first node that is powered on. */
   async view(node?: string): Promise<ClusterView> {
     const hosts = await this.playground.hosts('postgres');
     const on =
@@ -143,7 +144,8 @@ export class Cluster {
   }
 
   /**
-   * Connects through this PgBouncer, and returns the address of the server. Returns `standby` for a standby.
+   * Returns the address of the server that the PgBouncer on host `bouncer` points to, or the string 'standby' if that
+   * server is in recovery.
    */
   leadsTo(bouncer: string): Promise<string> {
     const url = `host=${bouncer} port=6432 dbname=app user=app connect_timeout=5`;
@@ -174,25 +176,25 @@ export class Cluster {
     );
     assert.ok(
       status === 0 || status === 105,
-      `cibadmin could not read the constraints on pg01, and ended with status ${status}`,
+      `cibadmin could not read the constraints on pg01, and exited with status ${status}`,
     );
     return status === 0;
   }
 
-  /** Checks that every PgBouncer leads to the primary, and that no lock and no request to move the primary is left. */
+  /** Checks that every PgBouncer points to the primary, and that no failover lock or move request was left behind. */
   async assertCalm(): Promise<void> {
     const primary = this.addressOf(await this.primary());
     for (const bouncer of this.bouncers)
       assert.equal(
         await this.leadsTo(bouncer),
         primary,
-        `the PgBouncer of ${bouncer} does not lead to the primary ${primary}`,
+        `the PgBouncer on ${bouncer} does not point to the primary ${primary}`,
       );
-    assert.deepEqual(await this.locks(), [], 'a lock of a switchover is still in etcd');
+    assert.deepEqual(await this.locks(), [], 'the failover lock is still in etcd');
     assert.equal(
       await this.hasMoveRequest(),
       false,
-      'the cluster manager still has the request of a switchover',
+      'the cluster manager still has a request to move the primary',
     );
   }
 
@@ -205,7 +207,7 @@ export class Cluster {
     await eventually(async () => (await missingInCluster(this.playground)) === undefined, {
       limit: 90_000,
       every: 200,
-      what: 'the cluster is complete again',
+      what: 'the cluster is healthy again',
     });
   }
 

@@ -21,7 +21,10 @@ describe('a daemon whose dependency fails', () => {
   });
   after(() => cluster.down());
 
-  /** The process IDs of the daemons. A failed dependency must not end a daemon, so the IDs must not change. */
+  /**
+   * The process IDs of the daemons. They must not change, because the daemons must survive an outage of etcd or
+   * PgBouncer.
+   */
   let pids = '';
   const daemonPids = async (): Promise<string> =>
     (
@@ -32,7 +35,7 @@ describe('a daemon whose dependency fails', () => {
       ])
     ).join(' ');
   const assertStayedUp = async (): Promise<void> =>
-    assert.equal(await daemonPids(), pids, 'a daemon has ended, or was restarted');
+    assert.equal(await daemonPids(), pids, 'a daemon has exited or was restarted');
 
   describe('if the route in etcd is invalid, the proxy changes neither the config file nor PgBouncer', () => {
     before(async () => {
@@ -42,7 +45,7 @@ describe('a daemon whose dependency fails', () => {
     after(async () => {
       for (const name of cluster.nodes) await cluster.service(name, 'start', 'pgcm-supervise');
       pids = await daemonPids();
-      // This limit is higher than RIGHT_AGAIN, because three programs start at once.
+      // Allow more time than RIGHT_AGAIN does, because supervise is starting on all three nodes at once.
       await eventually(async () => (await cluster.key()) === cluster.addressOf(primary), {
         limit: 60_000,
         every: 100,
@@ -81,13 +84,13 @@ describe('a daemon whose dependency fails', () => {
         assert.match(
           found,
           /\n[1-9]\d*$/,
-          'the log of PgBouncer contains no RELOAD, so this test cannot notice a new RELOAD',
+          'expected an earlier RELOAD in the PgBouncer log, as proof that this test can detect reloads',
         );
       });
     }
   });
 
-  it('while PgBouncer is down, the proxy continues to run, and a restarted PgBouncer leads to the primary', async () => {
+  it('the proxy survives a PgBouncer outage, and the restarted PgBouncer points to the primary', async () => {
     const mark = await cluster.logMark('app01', 'pgcm-proxy');
     await cluster.service('app01', 'stop', 'pgbouncer');
     await eventually(
@@ -112,7 +115,7 @@ describe('a daemon whose dependency fails', () => {
     await assertStayedUp();
   });
 
-  it('while etcd is down, clients still reach the primary; later, supervise restores a deleted route', async () => {
+  it('clients still reach the primary during an etcd outage, and supervise publishes the route again afterwards', async () => {
     const mark = await cluster.logMark('app01', 'pgcm-proxy');
     for (const name of cluster.nodes) await cluster.service(name, 'stop', 'etcd');
     await eventually(
@@ -153,7 +156,7 @@ describe('a daemon whose dependency fails', () => {
     assert.equal(await cluster.leadsTo('app01'), cluster.addressOf(primary));
   });
 
-  it('if the port of supervise is in use, supervise prints one error line, and its exit status is not 0', async () => {
+  it('supervise fails with a single error line if its port is already in use', async () => {
     const { status, stderr } = await cluster.run(
       'pg01',
       'pgcm',

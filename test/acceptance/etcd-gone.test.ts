@@ -12,13 +12,12 @@ export const onlyInFullRun = 'in this test, etcd is down for 40 s';
 // takes 40 s. With PGCM_TEST_ETCD_OUTAGE=600, it takes ten minutes.
 
 const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
-/** The pause between two statements of a client during the outage. */
+/** How often each client runs a statement during the outage. */
 const statementEveryMs = 1_000;
 /**
  * How long the daemons may take after the outage to register in etcd, and to apply a new route (the address of the
- * primary in etcd). Normally, they need less than 2 s. The test prints how long they needed. This limit is higher, so
- * that the test does not fail on a busy machine. But the test fails if the daemons wait much longer than 500 ms between
- * two attempts to reach etcd.
+ * primary in etcd). They normally need less than 2 s, and the test prints the actual time. The limit leaves headroom
+ * for a busy machine, but still catches a reconnect backoff that grows far beyond 500 ms.
  */
 const convergedWithinMs = 5_000;
 /**
@@ -78,11 +77,11 @@ it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and t
   assert.ok(longest < answeredWithinMs, `during the outage, a statement took ${longest} ms`);
   assert.ok(
     registered < convergedWithinMs,
-    `the last proxy was registered only ${registered} ms after etcd accepted writes again`,
+    `the last proxy took ${registered} ms to register after etcd accepted writes again`,
   );
   assert.ok(
     applied - published < convergedWithinMs,
-    `the last proxy applied the new route only after ${applied - published} ms`,
+    `the last proxy took ${applied - published} ms to apply the new route`,
   );
   assert.equal(await cluster.primary(), primary);
   for (const bouncer of bouncers) {
@@ -115,7 +114,7 @@ async function stillServed({ name, session, backend }: Bouncer): Promise<number>
   assert.equal(
     await session.query('select pg_backend_pid(), inet_server_addr()'),
     backend,
-    `PgBouncer on ${name} uses another connection than before the outage`,
+    `PgBouncer on ${name} no longer uses the server connection from before the outage`,
   );
   return performance.now() - start;
 }

@@ -19,7 +19,7 @@ async function daemons(): Promise<readonly string[]> {
   return Promise.all([...supervises, ...cluster.bouncers.map((name) => cluster.pid(name, 'pgcm-proxy'))]);
 }
 
-it('after etcd was restored from a backup, the next switchover reaches every client, and no daemon has to be restarted', async () => {
+it('a switchover works after etcd is restored from a backup, without restarting any daemon', async () => {
   const primary = await cluster.primary();
   const pids = await daemons();
   const marks = new Map<string, number>();
@@ -45,7 +45,7 @@ it('after etcd was restored from a backup, the next switchover reaches every cli
     assert.equal(
       await cluster.leadsTo(name),
       cluster.addressOf(primary),
-      `the PgBouncer of ${name} does not lead to the primary`,
+      `the PgBouncer of ${name} does not point to the primary`,
     );
   }
   await cluster.heal();

@@ -6,11 +6,11 @@ import { eventually } from '../support/eventually.js';
 
 export type FailoverLine = Readonly<Record<string, unknown>> & {
   readonly event: string;
-  /** When this line was read, as `machineClock()`. */
+  /** The value of `machineClock()` when this line was read. */
   readonly received: number;
 };
 
-/** A program that is used instead of pgcm, or that starts pgcm. */
+/** The program to run: pgcm, a substitute or a wrapper. */
 export interface FailoverProgram {
   readonly argv: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
@@ -83,7 +83,7 @@ export class FailoverRun {
     return this.#status !== undefined;
   }
 
-  /** Waits for the exit status, which is -1 if a signal ended the command. */
+  /** Waits for the exit status, which is -1 if a signal killed the command. */
   async status(limit = 90_000): Promise<number> {
     await eventually(() => this.ended, { limit, what: 'pgcm failover has ended' });
     return this.#status ?? -1;

@@ -11,7 +11,7 @@ import { Cluster } from './cluster.js';
 export const onlyInFullRun = 'the clock of a host rarely jumps';
 
 // In these tests, the wall clocks of a proxy and of `pgcm failover` jump forward and back by hours. Both programs
-// measure time with the monotonic clock, so no pause and no lock may end too early or too late.
+// measure time with the monotonic clock, so pauses and locks must still expire on time.
 
 const offsetFile = '/run/wall-clock-offset';
 const jumping = [
@@ -75,7 +75,7 @@ describe('while the wall clock jumps', () => {
     return load?.acks(bouncer).some(({ done }) => done > at) === true;
   }
 
-  it('the tested processes see that the wall clock jumps, but the monotonic clock does not', async () => {
+  it('libfaketime shifts the wall clock, but not the monotonic clock', async () => {
     const script = 'console.log(Date.now(), Math.round(Number(process.hrtime.bigint()) / 1e6))';
     const read = async (): Promise<readonly number[]> =>
       (await cluster.output('client01', ...jumping, 'node', '-e', script)).split(' ').map(Number);
@@ -86,7 +86,7 @@ describe('while the wall clock jumps', () => {
     assert.ok(steadyLater - steady < 60_000, 'the monotonic clock jumped, too');
   });
 
-  it('a switchover succeeds, and the jumps end neither its pause nor its lock', async () => {
+  it('a switchover keeps its lock, keeps the clients paused, and succeeds', async () => {
     const held = await HeldRun.at(cluster, 'pause', 'end', { through: jumping });
     const pausedAt = machineClock();
     // Wait for 12 s in total. The lease of the lock lasts only 10 s, so pgcm must renew this lease during the jumps.
@@ -109,7 +109,7 @@ describe('while the wall clock jumps', () => {
   });
 
   for (const offset of ['+6h', '-6h']) {
-    it(`a pause that nobody ends expires on time, even after a jump of ${offset}`, async () => {
+    it(`an abandoned pause expires on time, even after a jump of ${offset}`, async () => {
       const expiryMs = 12_000;
       const held = await HeldRun.at(cluster, 'pause', 'end', {
         through: jumping,

@@ -44,7 +44,7 @@ describe('switchovers with problems', () => {
       await cluster.assertCalm();
     }));
 
-  it('a second switchover is refused, and says who runs the first switchover, and since when', async () => {
+  it('a second switchover is refused with a message that says who started the first one and when', async () => {
     const first = await HeldRun.at(cluster, 'pause', 'begin');
     const second = await FailoverRun.start(cluster.playground, 'client01');
     assert.equal(await second.status(), 3, second.text);
@@ -79,7 +79,7 @@ describe('switchovers with problems', () => {
       assert.equal(await cluster.primary(), roles.target);
     }));
 
-  it('if etcd loses its quorum before the move, the primary does not move, and no client waits for longer than pause-expiry', () =>
+  it('if etcd loses quorum before the move, clients resume on the old primary within pause-expiry', () =>
     withLoad(async (load) => {
       const held = await HeldRun.at(cluster, 'migrate', 'begin');
       await loseQuorum(cluster);
@@ -96,7 +96,7 @@ describe('switchovers with problems', () => {
       await nextSucceeds(cluster);
     }));
 
-  it('a frozen switchover changes nothing if it continues after another switchover has succeeded', () =>
+  it('a switchover frozen by SIGSTOP changes nothing if it wakes up after another switchover has succeeded', () =>
     withLoad(async () => {
       const frozen = await HeldRun.at(cluster, 'migrate', 'begin');
       frozen.run.signal('SIGSTOP');
@@ -118,7 +118,8 @@ describe('switchovers with problems', () => {
 
       // Wait for a healthy standby, so that the expired lock is the only reason to refuse the requests below.
       await cluster.heal();
-      // Every supervise must now refuse requests of the frozen switchover. Test this on the node that stayed a standby.
+      // `pgcm supervise` must now refuse requests from the frozen switchover on every node. Test this on the node that
+      // stayed a standby.
       const mandate = mandateOf(frozen.run);
       const mark = await cluster.logMark(roles.third, 'pgcm-supervise');
       const rpcs = ['pause', 'resume', 'migrate', 'unmigrate', 'checkpoint', 'terminate', 'rejoin'];

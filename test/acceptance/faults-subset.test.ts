@@ -20,7 +20,7 @@ describe('a process is killed or frozen during a switchover', () => {
 
   for (const one of subset.filter((each) => !needsPacemaker(each))) {
     it(one.name, async () => {
-      // After a failed case, this repairs the cluster, or replaces it. Otherwise the next case could fail, too.
+      // If the previous case failed, repair or replace the cluster, so that the damage does not affect this case.
       arena ??= await Arena.in(await Cluster.shared('t-faults'));
       const { violations, evidence } = await runCase(arena, one);
       if (violations.length === 0) return;

@@ -13,8 +13,7 @@ import { Cluster } from './cluster.js';
 import { primaryMoves } from './under-load.js';
 
 /**
- * Within this time after the loss of the primary, Pacemaker notices the loss, fences the host if necessary, and
- * promotes a standby.
+ * How long Pacemaker may take to detect the loss of the primary, fence its host if necessary, and promote a standby.
  */
 const takeoverLimit = 90_000;
 const never = new AbortController().signal;
@@ -50,7 +49,10 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
     }
   }
 
-  /** For each of these proxies, returns whether it holds its clients, or `gone` if it is not registered in etcd. */
+  /**
+   * Returns the hold state of each proxy, such as `held` or `none`. A proxy that is not registered in etcd is reported
+   * as `gone`.
+   */
   async function holds(bouncers: readonly string[]): Promise<readonly string[]> {
     const states = bouncers.map(async (id) => {
       const text = await cluster.etcdctl('get', '--print-value-only', `/pgcm/proxies/${id}`);
@@ -69,7 +71,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
 
   primaryMoves(() => cluster);
 
-  it('if the primary becomes read-only, all clients are held, and get no errors while they are held', async () => {
+  it('if the primary becomes read-only, all clients are held instead of getting errors', async () => {
     await cluster.heal();
     const primary = await cluster.primary();
     const sql = (statement: string): Promise<string> =>

@@ -16,7 +16,7 @@ async function reaches(): Promise<boolean> {
   return stderr.includes('refused');
 }
 
-it('passes on the input, the output and the exit status of a command', async () => {
+it('forwards stdin, stdout, stderr and the exit status of a command', async () => {
   const command = 'cat; word=three; echo "$word" >&2; exit 4';
   const result = await hosts.run('one', command, { input: 'two' });
   assert.deepEqual(result, { status: 4, stdout: 'two', stderr: 'three\n' });

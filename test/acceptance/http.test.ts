@@ -10,7 +10,7 @@ export const onlyInFullRun = 'unit tests already check the health checks and the
 const SUPERVISE = 8_632;
 const PROXY = 8_633;
 
-/** Each list below contains the expected HTTP status of each of these pages. */
+/** The health check endpoints. The lists below give the expected HTTP statuses for each role, in the same order. */
 const paths = ['/primary', '/replica?lag=16MB', '/sync', '/read-only', '/healthz', '/readyz'];
 const asPrimary = [200, 503, 503, 200, 200, 200];
 const asSync = [503, 200, 200, 200, 200, 200];
@@ -49,7 +49,7 @@ describe('health checks and metrics on a real cluster', () => {
     assert.deepEqual(
       last,
       wanted,
-      `${node} answers with the wrong HTTP statuses. Its page /primary: ${primaryPage}`,
+      `${node} answers with the wrong HTTP statuses. Response from /primary: ${primaryPage}`,
     );
   }
 
@@ -83,9 +83,9 @@ describe('health checks and metrics on a real cluster', () => {
       assert.equal(
         (await ask(node, PROXY, '/primary')).status,
         200,
-        `the proxy of ${node} does not report that it leads to the primary`,
+        `the proxy of ${node} does not report that its PgBouncer points to the primary`,
       );
-    // Read the metrics before the switchover, because supervise counts only switchovers that end after this first read.
+    // Scrape the metrics now, because `pgcm supervise` only starts counting switchovers at the first scrape.
     await eventually(
       async () => (await metric(old, SUPERVISE, 'pgcm_source_age_seconds{source="moves"}')) !== undefined,
       {
@@ -109,7 +109,7 @@ describe('health checks and metrics on a real cluster', () => {
     assert.equal(proxied.status, 200, proxied.body);
     assert.match(
       proxied.body,
-      new RegExp(`leads to the primary ${cluster.addressOf(primary)} \\(revision \\d+\\)`),
+      new RegExp(`points to the primary ${cluster.addressOf(primary)} \\(revision \\d+\\)`),
     );
     assert.ok(((await metric('app01', PROXY, 'pgcm_route_applied_revision')) ?? 0) > before);
     assert.equal(await metric('app01', PROXY, 'pgcm_pauses_total{reason="request"}'), pauses + 1);
@@ -126,15 +126,15 @@ describe('health checks and metrics on a real cluster', () => {
     await eventually(calm, {
       limit: 60_000,
       every: 1_000,
-      what: 'the metrics show no constraint of a switchover',
+      what: 'the metrics show that the switchover left no Pacemaker constraint behind',
     });
   });
 
-  it('without etcd, the pages still show which member is the primary, and that the daemons are alive', async () => {
+  it('while etcd is down, the health checks still identify the primary and report the daemons as alive', async () => {
     const primary = await cluster.primary();
     for (const node of cluster.nodes) await cluster.service(node, 'stop', 'etcd');
     try {
-      // Wait for 6 s, because supervise trusts its cached data from etcd for 5 s.
+      // `pgcm supervise` trusts its cached etcd data for 5 s. Wait until the data is older than that.
       await eventually(
         async () => ((await metric(primary, SUPERVISE, 'pgcm_source_age_seconds{source="etcd"}')) ?? 0) > 6,
         {
@@ -144,12 +144,12 @@ describe('health checks and metrics on a real cluster', () => {
         },
       );
       await expect(primary, asPrimary);
-      // On a busy machine, a check of PgBouncer may time out.
+      // Retry, because the proxy's check of PgBouncer can time out on a busy machine.
       const leads = async (): Promise<boolean> => (await ask('app01', PROXY, '/primary')).status === 200;
       await eventually(leads, {
         limit: 30_000,
         every: 300,
-        what: 'the proxy of app01 reports that its PgBouncer leads to the primary',
+        what: 'the proxy of app01 reports that its PgBouncer points to the primary',
       });
       assert.equal((await ask('app01', PROXY, '/healthz')).status, 200);
     } finally {
@@ -164,7 +164,8 @@ describe('health checks and metrics on a real cluster', () => {
     await sql(third, 'select pg_wal_replay_pause()');
     try {
       await sql(primary, 'create table behind as select generate_series(1, 20000) as n');
-      // Retry, because on a busy machine supervise may lack fresh data for a while. Then all three requests get 503.
+      // Retry, because the data of `pgcm supervise` can be briefly stale on a busy machine. Then all three requests get
+      // 503.
       const isBehindForSome = async (): Promise<boolean> => {
         const strict = await ask(third, SUPERVISE, '/replica?lag=100kB');
         const others = await Promise.all(

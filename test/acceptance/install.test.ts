@@ -144,7 +144,7 @@ describe('the installation that the README describes', () => {
     await isWell('app1');
   });
 
-  it('a new role can log in through PgBouncer after some seconds', async () => {
+  it('a newly created role can log in through PgBouncer within seconds', async () => {
     const create = `create role report login password 'secret'; grant pg_read_all_data to report`;
     await hosts.check(await primary(), `runuser -u postgres -- psql -Xqc "${create}"`);
     const login = `PGPASSWORD=secret psql -XAtqc 'select 1' 'host=localhost port=6432 dbname=app user=report'`;
@@ -192,7 +192,7 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     await hosts.up('pg01', readmeHosts.pg01);
     await hosts.copy(file, 'pg01', '/root/pgcm.deb');
     await hosts.check('pg01', 'apt-get install --yes postgresql', long);
-    // pgcm would also create a role with the name app. The existing role must keep its password.
+    // pgcm init normally creates the role "app". Here the role exists already, and must keep its password.
     const create = `create role app login password 'secret'; create table ours (id int); insert into ours values (7)`;
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${create}"`);
     const data = (await hosts.check('pg01', `${asPostgres} psql -XAtqc 'show data_directory'`)).trim();
@@ -204,7 +204,8 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     const init = `pgcm init --existing ${data} ${etcd}`;
     await hosts.check('pg01', 'bash -es', { input: ownEtcd + ownAuthority });
 
-    // The database needs a restart, which pgcm init leaves to the administrator. It fails and prints the command.
+    // The database needs a restart, which pgcm init leaves to the administrator. So pgcm init fails, and prints the
+    // restart command.
     const refused = await hosts.run('pg01', init);
     assert.notEqual(refused.status, 0);
     const [, remedy = ''] = /restarts PostgreSQL: (.+)/.exec(refused.stderr) ?? [];
@@ -231,7 +232,7 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
   }
 });
 
-/** Makes the etcd from the Debian package reachable for other hosts. */
+/** Makes Debian's default etcd service reachable from other hosts. */
 const ownEtcd = `
 printf '%s\\n' ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://10.0.0.1:2379 >>/etc/default/etcd
 systemctl restart etcd
@@ -245,7 +246,7 @@ openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=Our CA' -days 3650 -keyout 
 /** Runs the benchmark clients on the application host. They write until they are stopped, and never retry. */
 async function startLoad(hosts: Hosts): Promise<readonly LoadRecord[]> {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-load-'));
-  // The hosts have no npm packages, so the program and its libraries must be one file.
+  // The hosts have no npm packages, so bundle the load generator and its libraries into one file.
   const file = join(folder, 'load.mjs');
   const input = join(repository, 'dist/bench/inside/load-main.js');
   await build({ input, platform: 'node', logLevel: 'warn', output: { file, codeSplitting: false } });

@@ -8,7 +8,7 @@ import { Cluster } from './cluster.js';
 import { primaryIsReplaced, primaryMoves } from './under-load.js';
 
 export const onlyInFullRun =
-  'a faster contract test already checks promotions, copies, restarts and maintenance with real processes on one host';
+  'a faster contract test already checks promotions, base backups, restarts and maintenance with real processes on one host';
 
 describe('a cluster whose PostgreSQL is run by pgcm', () => {
   let cluster: Cluster;
@@ -35,7 +35,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
       await eventually(
         async () => (await cluster.run(node, 'pgrep', '-u', 'postgres', 'postgres')).status !== 0,
       );
-      // Without pgcm's own files, this host does not remember that it was a member.
+      // Delete pgcm's state files too, so that the host forgets that it was a member.
       await cluster.output(node, 'sh', '-ec', `rm -r ${data} /var/lib/pgcm/*`);
       await cluster.etcdctl('del', `/pgcm/cluster/members/${node}`);
     }
@@ -72,7 +72,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     assert.equal(await postmaster('pg01'), before);
   });
 
-  it('keeps PostgreSQL running while pgcm restarts, and does not promote anybody', async () => {
+  it('keeps PostgreSQL running while pgcm restarts, and does not promote a standby', async () => {
     const primary = await cluster.primary();
     const pids = (): Promise<string[]> => Promise.all(cluster.nodes.map((node) => postmaster(node)));
     const before = await pids();
@@ -82,12 +82,12 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     assert.equal(await cluster.primary(), primary);
   });
 
-  it('does not replace a killed primary while maintenance is on', async () => {
+  it('does not replace a killed primary in maintenance mode', async () => {
     const primary = await cluster.primary();
     await cluster.output('client01', 'pgcm', 'maintenance', 'on');
     try {
       await cluster.output(primary, 'kill', '-KILL', await postmaster(primary));
-      // Without maintenance, a standby would be promoted in less than a second.
+      // Outside maintenance mode, a standby would be promoted in less than a second.
       await new Promise((resolve) => setTimeout(resolve, 3_000));
       for (const node of cluster.nodes.filter((name) => name !== primary)) {
         const isStandby = ['psql', '-XAtc', 'select pg_is_in_recovery()'];

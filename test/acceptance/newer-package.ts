@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import { debianPackage } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
 
-/** Repacks the Debian package with a higher version. @returns its path */
+/** Repacks the Debian package with a higher version. @returns the path of the new package */
 export async function newerPackage(): Promise<string> {
   const file = join(repository, 'dist/package/newer.deb');
   const commands = `set -e

@@ -54,7 +54,7 @@ before(async () => {
 });
 after(() => cluster.down());
 
-it('if HAProxy starts late, pgcm proxy reloads it, and clients reach the primary and the standbys', async () => {
+it('pgcm proxy configures and reloads HAProxy, even if HAProxy starts late', async () => {
   const file = '/etc/haproxy/haproxy.cfg';
   await soon(
     async () => (await cluster.run('app01', 'grep', '-q', 'server primary 10.77', file)).status === 0,
@@ -68,13 +68,13 @@ it('if HAProxy starts late, pgcm proxy reloads it, and clients reach the primary
     'the proxy has reloaded HAProxy',
   );
   const primary = cluster.addressOf(await cluster.primary());
-  await soon(async () => (await at(5432)) === `${primary}|f`, 'the write port leads to the primary');
-  await soon(async () => (await at(7432)).endsWith('|t'), 'the read-only port leads to a standby');
+  await soon(async () => (await at(5432)) === `${primary}|f`, 'the write port points to the primary');
+  await soon(async () => (await at(7432)).endsWith('|t'), 'the read-only port points to a standby');
   assert.equal(await cluster.output('app01', 'stat', '-c', '%U:%G %a', file), 'root:haproxy 640');
 });
 
-it('a read-only database answers during a switchover, and both ports of HAProxy lead to the right servers afterwards', async () => {
-  await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro leads to a standby');
+it('a switchover updates HAProxy and does not interrupt read-only clients of PgBouncer', async () => {
+  await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro points to a standby');
   const target = await cluster.sync();
   const reader = await Session.open(cluster.playground, 'app01', 'app_ro');
   // Use a long timeout, because the machine may be busy, and this test is only about the config files.
@@ -91,20 +91,20 @@ it('a read-only database answers during a switchover, and both ports of HAProxy 
   assert.ok(answers > 10, `the read-only database answered only ${answers} times during the switchover`);
   assert.equal(reader.errors, '');
   const primary = `${cluster.addressOf(target)}|f`;
-  await soon(async () => (await at(5432)) === primary, 'the write port leads to the new primary');
-  await soon(async () => (await at(7432)).endsWith('|t'), 'the read-only port leads to a standby');
-  await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro leads to a standby');
+  await soon(async () => (await at(5432)) === primary, 'the write port points to the new primary');
+  await soon(async () => (await at(7432)).endsWith('|t'), 'the read-only port points to a standby');
+  await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro points to a standby');
   assert.equal(await at(6432), primary);
 });
 
-it('the URI from show-uri leads to the primary, and with --role replica to a standby', async () => {
+it('show-uri prints a URI for the primary, or for a standby with --role replica', async () => {
   const primary = cluster.addressOf(await cluster.primary());
   const common = ['--uri-user', 'app', '--uri-dbname', 'app'];
   const toPrimary = await uri(...common);
   assert.match(toPrimary, new RegExp(`^postgresql://app@${primary}:5432,`));
   assert.equal(await ask(toPrimary), `${primary}|f`);
   assert.match(await ask(await uri('--role', 'replica', ...common)), /\|t$/);
-  // With the hosts in reverse order, the URI must lead to the same server, but the connection may take longer.
+  // With the hosts in reverse order, the URI must reach the same server, but the connection may take longer.
   const backwards = toPrimary.replace(
     /@([^/]*)/,
     (_, hosts: string) => `@${hosts.split(',').reverse().join(',')}`,
@@ -112,7 +112,7 @@ it('the URI from show-uri leads to the primary, and with --role replica to a sta
   assert.equal(await ask(backwards), `${primary}|f`);
 });
 
-it('while nothing changes, no file is written, and nothing is reloaded', async () => {
+it('the proxy does not rewrite files or reload services while the cluster is stable', async () => {
   await cluster.heal();
   const files = ['/etc/haproxy/haproxy.cfg', '/etc/pgbouncer/pgbouncer.ini'];
   const stamp = (): Promise<string> => cluster.output('app01', 'stat', '-c', '%i %Y', ...files);

@@ -11,8 +11,8 @@ import { Cluster } from './cluster.js';
 
 export const onlyInFullRun = '`npm test` already tests a switchover and the loss of a primary with Pacemaker';
 
-// The tests `dependencies` and `faults-subset` check failures in a cluster whose PostgreSQL is run by pgcm.
-// The tests in this file depend on Pacemaker.
+// This file covers the failures that need Pacemaker. For native clusters, see dependencies.test.ts and
+// faults-subset.test.ts.
 
 describe('failures in a cluster with Pacemaker', () => {
   let arena: Arena;
@@ -30,7 +30,7 @@ describe('failures in a cluster with Pacemaker', () => {
     });
   }
 
-  it('etcd loses its quorum after Pacemaker has accepted the move: there are never two primaries, and no pause lasts longer than pause-expiry', async () => {
+  it('losing the etcd quorum during the move causes neither a split brain nor a pause beyond pause-expiry', async () => {
     await cluster.heal();
     const roles = await arena.roles();
     await underLoad(arena, async (load) => {
@@ -48,8 +48,8 @@ describe('failures in a cluster with Pacemaker', () => {
         await regainQuorum(cluster);
       }
       assert.ok([4, 5, 6].includes(await held.run.status(120_000)), held.run.text);
-      // Without etcd, nobody is promoted. When etcd is back, either of the two members that have every acknowledged
-      // commit may become the primary.
+      // Without etcd, nobody is promoted. When etcd is back, either the old primary or the target may be promoted,
+      // because both have every acknowledged commit.
       await eventually(() => arena.primariesNow().length === 1, {
         limit: orphanLimit,
         every: 100,
@@ -93,7 +93,7 @@ describe('failures in a cluster with Pacemaker', () => {
   for (const [what, program, script, expected] of [
     ['crm_mon is missing', 'crm_mon', '', /crm_mon.*(cannot be started|exit status)/],
     ['crm_mon is slow', 'crm_mon', 'sleep 30', /crm_mon.*did not end within/],
-    ['crm_mon prints invalid XML', 'crm_mon', 'echo "<pacemaker"', /no complete XML/],
+    ['crm_mon prints invalid XML', 'crm_mon', 'echo "<pacemaker"', /incomplete or invalid XML/],
     ['corosync-cfgtool fails', 'corosync-cfgtool', 'echo broken >&2; exit 1', /corosync-cfgtool.*broken/],
   ] as const) {
     it(`${what}: supervise logs the problem, keeps the primary's address in etcd, and recovers`, async () => {
@@ -103,7 +103,7 @@ describe('failures in a cluster with Pacemaker', () => {
       // supervise caches the node addresses from corosync-cfgtool. Restart supervise, so that it calls the tool again.
       if (program === 'corosync-cfgtool') await cluster.service(primary, 'restart', 'pgcm-supervise');
       const pid = await cluster.pid(primary, 'pgcm-supervise');
-      // Stop supervise on the other nodes, because they would repair the route, too.
+      // The test deletes the route below. Stop supervise on the other nodes, so that only this node can restore it.
       const others = cluster.nodes.filter((name) => name !== primary);
       for (const other of others) await cluster.service(other, 'stop', 'pgcm-supervise');
       try {
@@ -121,7 +121,7 @@ describe('failures in a cluster with Pacemaker', () => {
           every: 50,
           what: 'supervise has repaired the route',
         });
-        assert.equal(await cluster.pid(primary, 'pgcm-supervise'), pid, 'supervise has ended');
+        assert.equal(await cluster.pid(primary, 'pgcm-supervise'), pid, 'supervise has exited');
       } finally {
         for (const other of others) await cluster.service(other, 'start', 'pgcm-supervise');
       }
@@ -132,7 +132,7 @@ describe('failures in a cluster with Pacemaker', () => {
     const primary = await cluster.primary();
     const node = cluster.nodes.find((name) => name !== primary) ?? '';
     const mark = await cluster.logMark(node, 'pgcm-supervise');
-    // If fencing worked, the other nodes could switch off this node before it logs anything.
+    // Make fencing fail. Otherwise the other nodes could power off this node before it logs anything.
     await cluster.playground.fencing('fail');
     await cluster.playground.cut(node);
     await eventually(says(node, /has no quorum/, mark), {

@@ -12,7 +12,7 @@ import { FailoverRun } from './failover-run.js';
 
 export const onlyInFullRun = 'with the stock agent, these tests take minutes';
 
-/** The output of pacemaker-call. */
+/** The output of the script pacemaker-call.ts, which calls one method of pgcm's Pacemaker adapter on a node. */
 interface Answer<T> {
   readonly value?: T;
   readonly code?: ErrorCode;
@@ -97,7 +97,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     assert.deepEqual((await call('pg02', 'leftovers')).value, []);
   });
 
-  it('any node can withdraw a move request by its id, and the constraints of an administrator stay', async () => {
+  it('any node can withdraw a move request by its id, without removing manually created constraints', async () => {
     const primary = await cluster.primary();
     const ban = '<rsc_location id="cli-ban-x" rsc="msPostgresql" node="pg09" score="-INFINITY"/>';
     await cluster.output('pg01', 'cibadmin', '--create', '--scope', 'constraints', '--xml-text', ban);
@@ -139,7 +139,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     assert.equal(await cluster.primary(), primary);
   });
 
-  it('moves the primary, and starts the old primary as a standby that streams', async () => {
+  it('moves the primary, and restarts the old primary as a streaming standby', async () => {
     const old = await cluster.primary();
     const target = await cluster.sync();
     assert.equal(
@@ -156,14 +156,13 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     await eventually(takesWrites, { limit: 60_000, every: 50, what: `${target} accepts writes` });
 
     // Because of a lock file, the stock agent does not start the old primary again. Some time after the promotion,
-    // Pacemaker notices that the old primary is down, and records a failure. These commands remove the lock file and
-    // the recorded failure.
+    // Pacemaker notices that the old primary is down, and records a failure. The two commands below remove the lock
+    // file and the recorded failure.
     assert.deepEqual((await call('pg01', 'rejoinCommands', old)).value, [
       'rm -f /var/lib/postgresql/tmp/PGSQL.lock',
       `crm_resource --cleanup --resource msPostgresql --node ${old}`,
     ]);
-    // Before Pacemaker has noticed that the old primary is down, a rejoin has no effect. So the adapter first waits
-    // until Pacemaker shows this.
+    // The adapter first waits for Pacemaker to report the old primary as down. An earlier rejoin would have no effect.
     const rejoined = await call(old, 'rejoin');
     assert.equal(rejoined.error, undefined);
     await eventually(() => streams(old), { limit: 60_000, every: 100, what: `${old} streams again` });

@@ -21,7 +21,7 @@ const apt = (command: string): Promise<string> =>
 const lines = async (command: string): Promise<readonly string[]> =>
   (await hosts.run(host, command)).stdout.trim().split('\n');
 
-it('apt installs pgcm with everything that a database host needs, and starts no database and no service of pgcm', async () => {
+it('apt installs pgcm and its dependencies without starting PostgreSQL or any pgcm service', async () => {
   await apt('install ./pgcm.deb');
   await hosts.check(host, 'which psql pgbouncer etcd etcdctl');
   assert.equal(await hosts.check(host, 'pg_lsclusters --no-header'), '');
@@ -56,7 +56,7 @@ async function processes(): Promise<{ postgres: string; pgcm: string }> {
   return { postgres, pgcm };
 }
 
-it('after an upgrade, the services run the new version, and PostgreSQL was not interrupted', async () => {
+it('an upgrade restarts the running pgcm services, but not PostgreSQL', async () => {
   await hosts.check(host, 'bash -s', { input: startDatabase });
   const before = await processes();
   await hosts.copy(await newerPackage(), host, '/root/newer.deb');

@@ -9,7 +9,7 @@ export const onlyInFullRun = 'it boots its own cluster, with Debian 13';
 
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5, synchronous_mode: false };
 
-/** These tests always use Debian 13, which has Patroni 4. patroni.test.ts tests synchronous replication. */
+/** These tests always use Debian 13, which has Patroni 4. For synchronous replication, see patroni.test.ts. */
 describe('Patroni 4 with asynchronous replication', () => {
   let cluster: Cluster;
   let tables = 0;
@@ -72,7 +72,7 @@ describe('Patroni 4 with asynchronous replication', () => {
   });
 
   for (const host of ['app01', 'app02']) {
-    it(`a switchover succeeds, even if the supervise on ${host} is killed while Patroni moves the primary`, async () => {
+    it(`completes a switchover even if pgcm supervise on ${host} is killed while Patroni moves the primary`, async () => {
       const [old, [target]] = [await cluster.primary(), await standbys()];
       const log = '/var/log/node/patroni.log';
       const requests = async (): Promise<string> =>

@@ -7,7 +7,7 @@ import { primaryIsReplaced, primaryMoves } from './under-load.js';
 export const onlyInFullRun = 'a faster contract test already moves the primary with a real Patroni';
 
 /**
- * Patroni replaces a lost primary when the lease of this primary (ttl) has expired. Patroni accepts no ttl below 20 s.
+ * Patroni replaces a lost primary once its leader lock expires (ttl). The lowest ttl that Patroni accepts is 20 s.
  */
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5 };
 
@@ -31,7 +31,7 @@ describe('a cluster with Patroni', () => {
 
   primaryMoves(() => cluster);
 
-  it('can move its primary while pgcm is down. When pgcm runs again, it publishes the new primary', async () => {
+  it('can move its primary while pgcm is down. Once restarted, pgcm publishes the new primary', async () => {
     const old = await cluster.primary();
     const daemons = ['pgcm-supervise', 'pgcm-proxy'];
     for (const host of cluster.bouncers) {

@@ -17,7 +17,7 @@ export const onlyInFullRun = 'it tests the playground';
 
 const main = fileURLToPath(new URL('../../playground/main.js', import.meta.url));
 
-test('wrong usage causes one line on stderr, and exit status 2', () => {
+test('a usage error prints one line to stderr and exits with status 2', () => {
   const wrong: [string[], RegExp][] = [
     [['up', '--frobnicate'], /--frobnicate/],
     [['frobnicate'], /unknown command 'frobnicate'/],
@@ -70,7 +70,7 @@ test('--help lists every command, and the exit status is 0', () => {
   }
 });
 
-test('if the playground is not up, `down` succeeds, and other commands end with exit status 1', () => {
+test('if the playground is not up, `down` succeeds, and other commands exit with status 1', () => {
   for (const args of [['status'], ['exec', 'pg01', 'true'], ['psql', 'pg01'], ['kill', 'pg01']]) {
     const result = spawnSync(process.execPath, [main, '--name', 'never-made', ...args], {
       encoding: 'utf8',
@@ -121,7 +121,7 @@ test('the hosts of each kind are numbered, and each host has a fixed address', (
   );
 });
 
-test('refuses a folder whose name would change the mount options, or is too long for a socket', () => {
+test('rejects a PGCM_PLAYGROUND_DIR that would inject mount options or make a socket path too long', () => {
   assert.throws(
     () => playgroundPaths('main', { PGCM_PLAYGROUND_DIR: '/run/a,upperdir=/etc' }),
     (error) => error instanceof PlaygroundError && error.exitStatus === 2,
@@ -132,7 +132,7 @@ test('refuses a folder whose name would change the mount options, or is too long
   );
 });
 
-test('reads the controller, the quorum, the nodes and their roles from crm_mon', () => {
+test('reads the designated controller (DC), the quorum, the nodes and their roles from crm_mon', () => {
   const xml = `<?xml version="1.0"?><pacemaker-result><summary>
     <current_dc present="true" version="2.1.5" name="pg02" id="2" with_quorum="true"/></summary>
     <nodes><node name="pg01" id="1" online="true"/><node name="pg02" id="2" online="false"/></nodes>

@@ -23,7 +23,7 @@ export class Command {
     }
   }
 
-  /** @returns the exit status, or null if a signal ended the command */
+  /** @returns the exit status, or null if a signal killed the command */
   async status(): Promise<number | null> {
     await this.closed;
     return this.child.exitCode;
@@ -53,9 +53,9 @@ export function until(
  * Otherwise it is a text that `up` prints.
  */
 export async function reach(command: Command, point: string, timeoutMs: number): Promise<void> {
-  await until(`the command up has reached '${point}'`, timeoutMs, () => {
+  await until(`'playground up' has reached '${point}'`, timeoutMs, () => {
     if (command.ended)
-      throw new Error(`the command up ended before it reached '${point}'. Its output:\n${command.output}`);
+      throw new Error(`'playground up' exited before it reached '${point}'. Its output:\n${command.output}`);
     return point.startsWith('/') ? existsSync(point) : command.output.includes(point);
   });
 }

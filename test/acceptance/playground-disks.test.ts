@@ -55,7 +55,7 @@ for (const place of ['/var/lib/postgresql', '/var/lib/etcd', '/var/lib/pgcm', '/
               echo kept >synced; sync synced; echo lost >>synced`);
     assert.equal(await sh(`cat ${place}/unsynced`), 'lost');
     await powerLoss();
-    // The file may have kept its new size, with zero bytes in place of the appended text.
+    // The file may have kept its new size, with NUL bytes in place of the appended text.
     assert.equal(await sh(`tr -d '\\0' <${place}/synced`), 'kept');
     assert.equal(await sh(`grep -s lost ${place}/unsynced || true`), '');
   });
@@ -67,7 +67,7 @@ test('a node that has just started keeps its data directory after a power loss',
   assert.equal(await sh('cat /var/lib/postgresql/*/main/PG_VERSION'), version);
 });
 
-test('the disk of the data directory can be full while the disk of etcd has space', async () => {
+test('filling up the PostgreSQL disk does not affect the etcd disk', async () => {
   await sh('fallocate -l 8G /var/lib/postgresql/filler 2>/dev/null || true');
   assert.match(await sh('cat /etc/services 2>&1 >/var/lib/postgresql/more || true'), /No space left/);
   await sh(
@@ -75,7 +75,7 @@ test('the disk of the data directory can be full while the disk of etcd has spac
   );
 });
 
-test('two playgrounds have separate disks, and leave no loop devices', async () => {
+test('two playgrounds have separate disks, and do not leak loop devices', async () => {
   const before = loopDevices();
   other = await Playground.up({
     ...({ name: 'disks2', nodes: 1, apps: 0, until: 'hosts' } as const),

@@ -10,13 +10,13 @@ import { differences, lookAtMachine, type Machine } from './playground-machine.j
 
 export const onlyInFullRun = 'it tests the playground';
 
-// These tests check the hosts, their network and their power, and that `down` removes everything. They need only
-// running hosts, and no working cluster.
+// These tests cover the playground's simulated hosts: networking, power loss, and cleanup by the `down` command. The
+// hosts must be running, but no working cluster is needed.
 
 export const needsMachineAlone = 'it compares the processes of the machine before `up` and after `down`';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-playground-test-'));
-// Prefer the folder of the test runner. The runner removes the playgrounds there even if this test is killed.
+// Keep PGCM_PLAYGROUND_DIR if the test runner has set it. The runner cleans up that folder even if this test is killed.
 const playgrounds = (process.env['PGCM_PLAYGROUND_DIR'] ??= join(folder, 'state'));
 const environment = { PGCM_PLAYGROUND_DIR: playgrounds };
 const ours = [folder, playgrounds];
@@ -85,7 +85,7 @@ test('an interrupted `up` removes everything that it has created', async () => {
   await assertUnchanged(before, 'after Ctrl-C');
 });
 
-test('`down` ends an `up` that is still running', async () => {
+test('`down` aborts an `up` command that is still running', async () => {
   const before = lookAtMachine(ours);
   const up = new Command(['--name', 'killed', 'up', '--nodes', '1', '--apps', '0'], environment);
   await reach(up, 'waiting for', 300_000);
@@ -122,24 +122,21 @@ test('two playgrounds run at the same time', async (t) => {
     );
   });
 
-  await t.test(
-    'a killed host is off, and still has its files and its MAC address when it is started again',
-    async () => {
-      const mac = async (): Promise<string> =>
-        (await one.exec('pg01', ['cat', '/sys/class/net/eth0/address'])).stdout;
-      const address = await mac();
-      await one.kill('pg01');
-      const pg01 = (await one.hosts()).find(({ name }) => name === 'pg01');
-      assert.equal(pg01?.power, 'off');
-      assert.equal(pg01.reason, 'killed');
-      await assert.rejects(one.exec('pg01', ['true']), /pg01 is off \(killed\)/);
-      assert.equal((await two.exec('pg01', ['true'])).status, 0);
-      await one.start('pg01');
-      assert.equal((await one.exec('pg01', ['test', '-e', '/root/mark-of-one'])).status, 0);
-      assert.equal(await mac(), address);
-      await until('pg02 reaches pg01 after the restart of pg01', 60_000, () => reaches(one, 'pg01'));
-    },
-  );
+  await t.test('a host keeps its files and its MAC address across a power loss', async () => {
+    const mac = async (): Promise<string> =>
+      (await one.exec('pg01', ['cat', '/sys/class/net/eth0/address'])).stdout;
+    const address = await mac();
+    await one.kill('pg01');
+    const pg01 = (await one.hosts()).find(({ name }) => name === 'pg01');
+    assert.equal(pg01?.power, 'off');
+    assert.equal(pg01.reason, 'killed');
+    await assert.rejects(one.exec('pg01', ['true']), /pg01 is off \(killed\)/);
+    assert.equal((await two.exec('pg01', ['true'])).status, 0);
+    await one.start('pg01');
+    assert.equal((await one.exec('pg01', ['test', '-e', '/root/mark-of-one'])).status, 0);
+    assert.equal(await mac(), address);
+    await until('pg02 reaches pg01 after the restart of pg01', 60_000, () => reaches(one, 'pg01'));
+  });
 
   await t.test('a killed host is silent, and does not close its connections', async () => {
     const { end } = await connectionTo(one, 'pg01');
@@ -219,7 +216,8 @@ test('two playgrounds run at the same time', async (t) => {
 });
 
 /**
- * Whether pg02 reaches this host over the network. The port is closed, so "connection refused" means yes.
+ * Whether pg02 reaches this host over the network. The check connects to a closed port, so "connection refused" means
+ * yes.
  */
 async function reaches(playground: Playground, host: string): Promise<boolean> {
   const target = (await playground.hosts()).find(({ name }) => name === host)?.address ?? '';

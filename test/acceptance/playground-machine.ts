@@ -20,7 +20,7 @@ const moving = [
   /^vm\/stat_refresh$/,
 ];
 
-/** @param ours strings that identify the processes of the tested playgrounds by their command lines */
+/** @param ours a process belongs to a playground under test if its command line contains one of these strings */
 export function lookAtMachine(ours: readonly string[]): Machine {
   const others = processesOfOthers(ours);
   return {
@@ -44,7 +44,7 @@ export function lookAtMachine(ours: readonly string[]): Machine {
 export function differences(before: Machine, after: Machine): string[] {
   return Object.keys(before).flatMap((part) => {
     const [was, is] = [before[part] ?? [], after[part] ?? []];
-    // Processes and namespaces of other programs may have ended in the meantime.
+    // Processes and namespaces of other programs may have disappeared in the meantime.
     const mayGo = part === 'processes' || part === 'namespaces';
     return [
       ...is.filter((line) => !was.includes(line)).map((line) => `${part}: new: ${line}`),
@@ -55,7 +55,7 @@ export function differences(before: Machine, after: Machine): string[] {
 
 const kinds = ['mnt', 'net', 'pid', 'uts', 'ipc', 'cgroup', 'user'];
 
-/** Processes that run in other namespaces than the test, and processes whose command line names a tested playground. */
+/** Lists the processes that run outside this test's namespaces, or whose command line names a playground under test. */
 function processes(ours: readonly string[], others: ReadonlySet<string>): string[] {
   const home = kinds.map((kind) => namespaceOf('self', kind));
   return pids().flatMap((pid) => {
@@ -65,7 +65,7 @@ function processes(ours: readonly string[], others: ReadonlySet<string>): string
       const suspect = elsewhere || ours.some((text) => command.includes(text));
       return suspect && !others.has(pid) && pid !== String(process.pid) ? [`${pid} ${command}`] : [];
     } catch {
-      // The process has just ended, or it is a zombie, which has no namespaces.
+      // The process has just exited, or it is a zombie, which has no namespaces.
       return [];
     }
   });
@@ -78,7 +78,7 @@ function namespaces(others: ReadonlySet<string>): string[] {
   return [...new Set(found)].sort();
 }
 
-/** All processes of other playgrounds. They are not compared, because they can start and end at any time. */
+/** The processes of unrelated playgrounds. The snapshot omits them, because they can start and exit at any time. */
 function processesOfOthers(ours: readonly string[]): ReadonlySet<string> {
   const all = pids();
   const parents = new Map(all.map((pid) => [pid, parentOf(pid)]));
@@ -103,8 +103,8 @@ function processesOfOthers(ours: readonly string[]): ReadonlySet<string> {
 }
 
 /**
- * The init process of the playground that this nsenter process enters. nsenter itself stays in the pid namespace of the
- * machine, and only its child process is inside the playground.
+ * If `pid` is an nsenter process that enters a playground, returns the PID of that playground's init process. nsenter
+ * itself stays in the pid namespace of the machine, and only its child process is inside the playground.
  */
 function worldEnteredBy(pid: string): string | undefined {
   try {
@@ -112,7 +112,7 @@ function worldEnteredBy(pid: string): string | undefined {
     if (!program.endsWith('nsenter')) return undefined;
     return argv.map((word) => /^--\w+=\/proc\/(\d+)\/root\/proc\//.exec(word)?.[1]).find((found) => found);
   } catch {
-    // The process has just ended.
+    // The process has just exited.
     return undefined;
   }
 }
@@ -130,7 +130,7 @@ function namespaceIfThere(pid: string, kind: string): string | undefined {
   try {
     return namespaceOf(pid, kind);
   } catch {
-    // The process has just ended.
+    // The process has just exited.
     return undefined;
   }
 }
@@ -152,7 +152,7 @@ function sysctls(folder = '/proc/sys'): string[] {
     try {
       return [`${name} = ${readFileSync(path, 'utf8').trim()}`];
     } catch {
-      // Some sysctls can only be written.
+      // Some sysctls are write-only.
       return [];
     }
   });
@@ -169,7 +169,7 @@ function filesOf(folder: string, depth = Infinity): string[] {
   });
 }
 
-/** The firewall rules. If the machine has no working nft, this function uses the nft of the playground hosts. */
+/** The firewall rules. If `nft` does not work on this machine, falls back to the copy installed for the playground. */
 function firewall(): string[] {
   const layers = join(cacheRoot(process.env), 'layers');
   const upper = (existsSync(layers) ? readdirSync(layers) : [])
@@ -189,7 +189,7 @@ function firewall(): string[] {
     if (status === 0) return stdout.trim().split('\n').sort();
   }
   throw new Error(
-    'the firewall cannot be compared: there is no working nft, neither on the machine nor among the packages of the playground',
+    'cannot read the firewall rules: found no working nft on this machine or in the playground packages',
   );
 }
 

@@ -6,8 +6,8 @@ import { Command, until } from './playground-command.js';
 
 export const onlyInFullRun = 'it tests the playground';
 
-// These tests check a real cluster after `up`, after power losses, and with a cut cable. They also check that no node
-// is promoted before the old primary is fenced.
+// These tests check a real cluster after the playground's `up` command, after power losses, and with a host cut off
+// from the network. They also check that no node is promoted before the old primary is fenced.
 
 const name = 'cluster-test';
 const clusterDeadlineMs = 120_000;
@@ -85,7 +85,7 @@ test('fencing is on, and Pacemaker does not ignore a lost quorum', async () => {
   assert.notEqual(await property('no-quorum-policy'), 'ignore');
 });
 
-test('a host cannot be reached while its cable is cut', async () => {
+test('a host cannot be reached while its network link is cut', async () => {
   await until('client01 reaches app01', 20_000, () => reaches('client01', 'app01'));
   await playground.cut('app01');
   assert.equal(await reaches('client01', 'app01'), false);
@@ -93,7 +93,7 @@ test('a host cannot be reached while its cable is cut', async () => {
   await until('client01 reaches app01 again', 20_000, () => reaches('client01', 'app01'));
 });
 
-test('a killed standby is off, and when it is started again, it still has its files and joins the cluster', async () => {
+test('after a power cycle, a standby still has its files and rejoins the cluster', async () => {
   const { primary } = await look(playground, 'pg01');
   const standby = (await nodes()).find((node) => node !== primary) ?? '';
   await playground.exec(standby, ['touch', '/root/was-here']);
@@ -152,7 +152,9 @@ async function untilClusterWorks(): Promise<void> {
   );
 }
 
-/** Waits until a node was fenced. If the node were started earlier, Pacemaker would switch it off again. */
+/**
+ * Waits until the node has been fenced. If a test restarted the node before that, Pacemaker would switch it off again.
+ */
 async function untilFenced(node: string): Promise<void> {
   await until(`${node} is fenced`, clusterDeadlineMs, async () => {
     return (await playground.hosts()).some((host) => host.name === node && host.fenced);

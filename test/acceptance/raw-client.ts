@@ -4,7 +4,8 @@ import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 
 /**
- * A client of the failover API that uses only the .proto file, and no code of pgcm. Usage on a host:
+ * A client for the gRPC API of `pgcm supervise`. It uses only the .proto file, and none of pgcm's code. Usage on a
+ * playground host:
  * `node raw-client.js HOST:PORT RPC [REQUEST-AS-JSON]`. Prints the response as JSON. If the call fails, prints
  * `{"code": ..., "details": ...}`, and exits with status 1.
  */

@@ -3,8 +3,8 @@ import type { Playground } from '../../playground/client.js';
 import { eventually } from '../support/eventually.js';
 
 /**
- * A client connection that stays open: psql runs on client01, and gets one statement after another. If psql loses its
- * connection, it prints an error on stderr.
+ * A client connection that stays open: psql runs on the playground host client01, and reads statements from stdin. If
+ * psql loses its connection, it prints an error on stderr.
  */
 export class Session {
   #output = '';

@@ -17,25 +17,25 @@ describe('pgcm failover on a real cluster', () => {
   const failover = (...args: string[]): Promise<FailoverRun> =>
     FailoverRun.start(cluster.playground, 'client01', ...args);
 
-  it('etcd contains the address of the primary, and every PgBouncer leads to the primary', async () => {
+  it('etcd contains the address of the primary, and every PgBouncer points to it', async () => {
     const primary = cluster.addressOf(await cluster.primary());
     assert.equal(await cluster.key(), primary);
     for (const bouncer of cluster.bouncers)
       assert.equal(
         await cluster.leadsTo(bouncer),
         primary,
-        `the PgBouncer of ${bouncer} does not lead to the primary`,
+        `the PgBouncer of ${bouncer} does not point to the primary`,
       );
   });
 
-  it('only {{.Host}} is replaced in the template of app01', async () => {
+  it('only {{.Host}} is replaced in the pgbouncer.ini template of app01', async () => {
     const template = await cluster.output('app01', 'cat', '/etc/pgbouncer/pgbouncer.ini.template');
     const rendered = await cluster.output('app01', 'cat', '/etc/pgbouncer/pgbouncer.ini');
     assert.match(template, /host=\{\{\.Host\}\}/);
     assert.equal(rendered, template.replaceAll('{{.Host}}', await cluster.key()));
   });
 
-  describe('a client that uses only the .proto file', () => {
+  describe('a gRPC client that uses only the .proto file', () => {
     const call = async (
       node: string,
       rpc: string,
@@ -74,7 +74,7 @@ describe('pgcm failover on a real cluster', () => {
       }
     };
 
-    it('can neither pause clients nor move the primary while nobody holds the lock', async () => {
+    it('is refused a pause or a migration unless the failover lock is held', async () => {
       assert.equal((await call('pg02', 'pause', { timeout: 5, expiry: 60 }))['code'], 'ABORTED');
       assert.equal((await call('pg02', 'migrate'))['code'], 'ABORTED');
       assert.equal(await runs('pg02'), true);
@@ -123,7 +123,7 @@ describe('pgcm failover on a real cluster', () => {
     });
   });
 
-  it('without --force, the first switchover says how long clients may wait, and a second switchover can follow immediately', async () => {
+  it('runs two switchovers in a row without --force; only the first warns how long clients might wait', async () => {
     const pgcm = (command: string, ...args: string[]): Promise<RunResult> =>
       cluster.run('client01', 'pgcm', command, '--config-file', '/etc/pgcm/config.toml', ...args);
     const notice = /history does not show yet.* the limit is 25s \(pause-expiry\)/;
@@ -181,7 +181,7 @@ describe('pgcm failover on a real cluster', () => {
       // Without `--pause-timeout`, the command would give up after 5 s.
       assert.ok(
         paused >= 1_000 && paused < 5_000,
-        `the step pause gave up after ${paused} ms, not after 1 s`,
+        `the step 'pause' gave up after ${paused} ms, not after 1 s`,
       );
       assert.match(run.text, /which waits for open transactions: no answer within/);
       await session.query('commit');
@@ -191,7 +191,7 @@ describe('pgcm failover on a real cluster', () => {
       await cluster.assertCalm();
     });
 
-    it('after the commit, moves the primary to the synchronous standby, and the client can continue without a new connection', async () => {
+    it('switches over once the transaction has committed, and the client keeps its connection', async () => {
       const [old, sync] = [await cluster.primary(), await cluster.sync()];
       const timeline = await cluster.timeline(old);
       const run = await failover();
@@ -222,7 +222,7 @@ describe('pgcm failover on a real cluster', () => {
       await run.reached('step.start', 'check');
       run.interrupt();
       await run.status();
-      // On a slow machine, the watchdog may have restarted supervise. Then this process is gone, and `kill` fails.
+      // On a slow machine, the watchdog may have already restarted `pgcm supervise`, so `kill` is allowed to fail.
       await cluster.run('pg03', 'kill', '-CONT', pid);
       await assertRolledBack(run, old);
     });

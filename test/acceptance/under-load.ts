@@ -30,7 +30,7 @@ export function primaryMoves(cluster: () => Cluster): void {
 
 /** Defines a failover test for cluster managers that do not fence hosts. The cluster must be healthy. */
 export function primaryIsReplaced(cluster: () => Cluster, fault: 'power' | 'postgres'): void {
-  it(`promotes a standby if the primary is lost (${faults[fault].words}), and no acknowledged write is lost`, async () => {
+  it(`fails over without losing an acknowledged write (${faults[fault].words})`, async () => {
     const result = await loseUnderLoad(cluster().playground, {
       ...{ fault, leadsEtcd: false, clients, leadMs, signal },
     });

@@ -19,7 +19,10 @@ const ROLES = [
   'CREATE TABLE t (who text);',
 ];
 
-/** A cluster with a real etcd, for tests of pgcm's resource agent. The tests call the agent in place of Pacemaker. */
+/**
+ * A cluster with a real etcd, for tests of pgcm's resource agent. There is no Pacemaker: the tests call the agent
+ * directly.
+ */
 export class AgentCluster {
   readonly native: NativeCluster;
   readonly members: readonly AgentMember[];

@@ -34,7 +34,7 @@ valid = xml.xmlValidateDtd(ctypes.c_void_p(xml.xmlNewValidCtxt()), ctypes.c_void
 sys.exit(0 if valid == 1 else "the meta-data does not match the DTD")
 `;
 
-describe('the agent as a resource agent for Pacemaker', () => {
+describe('OCF conformance of the pgcm resource agent', () => {
   let cluster: AgentCluster;
   let pg01: AgentMember;
   before(async () => {
@@ -67,7 +67,8 @@ describe('the agent as a resource agent for Pacemaker', () => {
   });
 
   it("passes Debian's ocf-tester", { timeout: 400_000 }, async () => {
-    // Wait for a promotion score first. Pacemaker waits for it before a promotion, but ocf-tester does not.
+    // Wait until the node has a promotion score. Pacemaker would wait for one before promoting, but ocf-tester does
+    // not.
     await pg01.ok('start');
     await pg01.sends('score', '90');
     await pg01.ok('stop');
@@ -76,7 +77,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     const options = Object.entries(environment)
       .filter(([name]) => /^OCF_RESKEY_(?!CRM_meta_)/.test(name))
       .flatMap(([name, value]) => ['-o', `${name.replace('OCF_RESKEY_', '')}=${value ?? ''}`]);
-    // ocf-tester also runs the agent as the user nobody, who may not be able to read the checkout.
+    // ocf-tester also runs the agent as the user `nobody`, who might not have read access to the Git checkout.
     const agent = '/usr/lib/ocf/resource.d/pgcm-test';
     copyFileSync(AGENT, agent);
     chmodSync(agent, 0o755);
@@ -105,31 +106,36 @@ describe('the agent as a resource agent for Pacemaker', () => {
 
     const wrong: readonly (readonly [string, Parameters, number, RegExp])[] = [
       [
-        'another node_list',
+        'a mismatched node_list',
         { node_list: 'pg02=127.0.0.12' },
         OCF.generic,
         /node_list .* but cluster-members .* is pg01=/,
       ],
       [
-        'another sync_mode',
+        'a mismatched sync_mode',
         { sync_mode: 'strict' },
         OCF.generic,
         /sync_mode .* is strict, but sync-mode of pgcm is async/,
       ],
       [
-        'another data directory',
+        'a mismatched data directory',
         { pgdata: '/nowhere' },
         OCF.generic,
         /pgdata .* is \/nowhere, but postgres-data-dir/,
       ],
-      ['a password file for etcd', { etcd_user_file: '/x' }, OCF.generic, /etcd-user of pgcm is not set/],
       [
-        'another node name',
+        'etcd_user_file without etcd-user',
+        { etcd_user_file: '/x' },
+        OCF.generic,
+        /etcd-user of pgcm is not set/,
+      ],
+      [
+        'a mismatched node name',
         { CRM_meta_on_node: 'db1' },
         OCF.generic,
         /Pacemaker calls this node db1.*member-name/,
       ],
-      ['no data directory', { pgdata: '' }, OCF.configured, /pgdata is not set/],
+      ['an empty pgdata', { pgdata: '' }, OCF.configured, /pgdata is not set/],
       [
         'an unknown user',
         { pgdba: 'nobody-of-that-name' },
@@ -146,7 +152,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     }
   });
 
-  it('the error of the start action says why PostgreSQL did not start', async () => {
+  it('a failed start action reports why PostgreSQL did not start', async () => {
     const file = join(pg01.data, 'postgresql.conf');
     const before = readFileSync(file, 'utf8');
     writeFileSync(file, `${before}shared_preload_libraries = 'nonexistent_library'\n`);
@@ -169,7 +175,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     await pg01.ok('stop');
   });
 
-  describe('while pgcm supervise does not run', () => {
+  describe('while pgcm supervise is not running', () => {
     let client: Client;
     before(async () => {
       await pg01.ok('start');
@@ -178,7 +184,8 @@ describe('the agent as a resource agent for Pacemaker', () => {
       pg01.start();
       await pg01.sends('score', '90');
       await pg01.ok('promote');
-      // In `ps`, a session of this role looks like the startup process of a standby. This must not mislead the agent.
+      // In `ps`, a session of a role named `startup` looks like the startup process of a standby. This must not mislead
+      // the agent.
       await pg01.ask('CREATE ROLE startup LOGIN');
       client = new Client({ host: pg01.folder, port: 5432, user: 'startup', database: 'postgres' });
       client.on('error', () => undefined);
@@ -187,7 +194,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
     });
     after(() => client.end());
 
-    it('monitor reports whether PostgreSQL is the primary, and no member is promoted', async () => {
+    it('the monitor action still recognises the primary, but the promote action fails', async () => {
       await pg01.expect('monitor', OCF.runningPromoted);
       assert.match(
         (await pg01.expect('promote', OCF.generic)).said,
@@ -203,7 +210,8 @@ describe('the agent as a resource agent for Pacemaker', () => {
         chmodSync(socket, 0o666);
         return server;
       };
-      // The agent waits 15 s for a stopped supervise. This fake supervise stays frozen for longer than that.
+      // If supervise is down, the agent waits 15 s for it to come back. This fake supervise stays frozen for longer
+      // than that.
       const frozen = await listen((connection) => {
         frozen.close();
         void setTimeout(17_000).then(() => connection.destroy());
@@ -217,8 +225,8 @@ describe('the agent as a resource agent for Pacemaker', () => {
       assert.deepEqual(outcome, { status: OCF.success, stdout: '', said });
     });
 
-    it('the agent runs as the user of PostgreSQL, because root must not trust the data directory', async () => {
-      // This action waits for pgcm supervise.
+    it('the agent runs as the PostgreSQL system user, because root must not trust the data directory', async () => {
+      // The promote action waits for pgcm supervise, which leaves time to inspect the agent's process.
       const start = pg01.run('promote');
       const { uid, gid } = serverIdentity() ?? assert.fail('this test needs root');
       const text = (): string => {
@@ -233,7 +241,7 @@ describe('the agent as a resource agent for Pacemaker', () => {
       await start;
     });
 
-    it('the action stop ends PostgreSQL', async () => {
+    it('the stop action shuts PostgreSQL down', async () => {
       await pg01.ok('stop', { stop_timeout: '5' });
       assert.deepEqual(await pg01.processes(), []);
       await pg01.expect('monitor', OCF.notRunning);

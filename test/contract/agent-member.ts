@@ -35,20 +35,20 @@ export type Parameters = Readonly<Record<string, string>>;
 export interface Outcome {
   readonly status: number;
   readonly stdout: string;
-  /** The standard error of the agent, with the reason that crm_mon shows for a failed action. */
+  /** The agent's stderr. It includes the reason that crm_mon shows for a failed action. */
   readonly said: string;
 }
 
 export interface AgentPlace extends Place {
   /** All members, as in the option cluster-members. */
   readonly all: readonly string[];
-  /** A data directory. The member gets a copy of it. */
+  /** The member starts with a copy of this data directory. */
   readonly template: string;
 }
 
 /**
  * A node of a cluster with Pacemaker: its `pgcm supervise`, and its PostgreSQL. The test calls the resource agent as
- * Pacemaker would. Scripts replace the tools of Pacemaker and Corosync.
+ * Pacemaker would. Stub scripts stand in for the command-line tools of Pacemaker and Corosync.
  */
 export class AgentMember extends NativeMember {
   /** Parameters of the resource for all later calls of the agent. */
@@ -99,7 +99,7 @@ export class AgentMember extends NativeMember {
     this.tool('corosync-cfgtool', `set -- "$2" ${addresses}; shift "$1"; echo "$1"`);
   }
 
-  /** Replaces a program that pgcm calls. */
+  /** Installs a stub script in place of a program that pgcm calls. */
   tool(name: string, script: string): void {
     writeFileSync(join(this.folder, 'tools', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
@@ -111,7 +111,7 @@ export class AgentMember extends NativeMember {
     return [...text.matchAll(new RegExp(`^--name ${name} --update=(.*)$`, 'gm'))].at(-1)?.[1];
   }
 
-  /** Waits until pgcm has sent this value. Like Pacemaker, calls the action monitor again and again. */
+  /** Keeps running the `monitor` action, as Pacemaker would, until pgcm sets the node attribute to `value`. */
   async sends(what: 'score' | 'state' | 'data-status', value: string): Promise<void> {
     const isSent = async (): Promise<boolean> => {
       await this.run('monitor');
@@ -131,7 +131,8 @@ export class AgentMember extends NativeMember {
   environment(parameters: Parameters = {}): NodeJS.ProcessEnv {
     const all: Parameters = {
       CRM_meta_on_node: this.name,
-      // With this interval, monitor is a regular check. With 0, it is a probe: Pacemaker asks whether PostgreSQL runs.
+      // A non-zero interval marks `monitor` as the recurring health check. An interval of 0 would mark it as
+      // Pacemaker's one-off check of whether PostgreSQL is running.
       CRM_meta_interval: '3000',
       CRM_meta_clone_max: String(this.#count),
       pgdata: this.data,
@@ -167,7 +168,7 @@ export class AgentMember extends NativeMember {
   /** Runs an action, and checks its exit status. */
   async expect(action: Action, status: number, parameters: Parameters = {}): Promise<Outcome> {
     const outcome = await this.run(action, parameters);
-    const what = `${action} on ${this.name} ended with status ${outcome.status}, not ${status}`;
+    const what = `${action} on ${this.name} exited with status ${outcome.status}, not ${status}`;
     assert.equal(outcome.status, status, `${what}: ${outcome.said}\n${this.lastLines()}`);
     return outcome;
   }
@@ -176,7 +177,7 @@ export class AgentMember extends NativeMember {
     return this.expect(action, OCF.success, parameters);
   }
 
-  /** Waits until monitor ends with this status. */
+  /** Waits until the `monitor` action exits with this status. */
   async becomes(status: number, parameters: Parameters = {}): Promise<Outcome> {
     let last: Outcome | undefined;
     await eventually(
@@ -184,7 +185,7 @@ export class AgentMember extends NativeMember {
         last = await this.run('monitor', parameters);
         return last.status === status;
       },
-      { limit: 60_000, every: 50, what: `monitor on ${this.name} ends with status ${status}` },
+      { limit: 60_000, every: 50, what: `monitor on ${this.name} exits with status ${status}` },
     ).catch((error: unknown) => {
       throw new Error(`${String(error)}, but ${JSON.stringify(last)}\n${this.lastLines()}`);
     });
@@ -205,14 +206,14 @@ export class AgentMember extends NativeMember {
 
   /**
    * Finds the processes of PostgreSQL. The inherited method would miss them, because it lists only processes of the
-   * current user, and this test runs as root.
+   * current user, which is root in this test. PostgreSQL runs as another user.
    */
   override processes(): Promise<readonly DataProcess[]> {
     const pids = readdirSync('/proc').filter((name) => {
       try {
         return /^\d+$/.test(name) && readlinkSync(`/proc/${name}/cwd`) === this.data;
       } catch {
-        // The process has just ended.
+        // The process has just exited.
         return false;
       }
     });

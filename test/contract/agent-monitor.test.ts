@@ -11,8 +11,8 @@ export const onlyInFullRun =
 
 /**
  * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
- * highest score. The primary scores 1000 plus its timeline. A listed standby scores 100 while it streams, otherwise 90
- * or 80. All other members score -INFINITY.
+ * highest score. The primary scores 1000 plus its timeline. A standby in the record scores 100 while it streams,
+ * otherwise 90 or 80. All other members score -INFINITY.
  */
 describe('what Pacemaker learns about the members', () => {
   let cluster: AgentCluster;
@@ -25,7 +25,7 @@ describe('what Pacemaker learns about the members', () => {
   });
   after(() => cluster.remove());
 
-  /** Waits until exactly one standby may be promoted. Pacemaker calls monitor every few seconds. */
+  /** Waits until exactly one standby may be promoted. Pacemaker runs the agent's `monitor` action every few seconds. */
   const promotable = async (): Promise<AgentMember> => {
     let found: readonly AgentMember[] = [];
     const isThere = async (): Promise<boolean> => {
@@ -37,7 +37,7 @@ describe('what Pacemaker learns about the members', () => {
     return found[0] ?? assert.fail();
   };
 
-  it('the first record is written when all members answer, and then one member may be promoted', async () => {
+  it('no member can be promoted until all members answer and the first record is written', async () => {
     for (const member of cluster.members) await member.expect('monitor', OCF.notRunning);
     await Promise.all([pg02.ok('start'), pg03.ok('start')]);
     await pg02.logs(/there is no record of who may be promoted yet.*PostgreSQL on pg01/s);
@@ -49,7 +49,7 @@ describe('what Pacemaker learns about the members', () => {
     assert.match((await pg02.expect('promote', OCF.generic)).said, /allows only the promotion of pg01/);
   });
 
-  it('the primary has the highest score. One standby may be promoted, and the other one may not', async () => {
+  it('the primary has the highest score, and only the synchronous standby can be promoted', async () => {
     await pg01.ok('promote');
     await cluster.native.isComplete();
     await pg01.becomes(OCF.runningPromoted);
@@ -85,7 +85,7 @@ describe('what Pacemaker learns about the members', () => {
 
   it('monitor fails if PostgreSQL does not answer', async () => {
     const frozen = await pg03.processes();
-    // Some of these processes may just be ending, for example the backend of the last health check.
+    // `sendSignal` ignores processes that have just exited, such as the backend of the last health check.
     for (const { pid } of frozen) sendSignal(pid, 'SIGSTOP');
     try {
       const { said } = await pg03.becomes(OCF.generic, { probe_timeout: '1' });
@@ -96,7 +96,7 @@ describe('what Pacemaker learns about the members', () => {
     await pg03.becomes(OCF.success);
   });
 
-  it('without etcd, the scores stay, and no member is promoted', async () => {
+  it('while etcd is down, a promotion fails, and the other members keep their scores', async () => {
     const scores = cluster.members.map((member) => member.sent('score'));
     await cluster.native.etcd.killAll();
     await eventually(async () => (await pg02.run('promote')).status === OCF.generic);

@@ -70,7 +70,7 @@ describe('how Pacemaker replaces a primary', () => {
     await pg02.sends('score', '100');
   });
 
-  it('a frozen primary can be replaced, and is stopped when it continues', async () => {
+  it('a frozen primary can be replaced, and is shut down once it unfreezes', async () => {
     const unfreeze = await pg01.freeze();
     await pg02.ok('promote');
     assert.deepEqual(await primary(), ['pg02', 6]);

@@ -28,7 +28,7 @@ describe('how the agent stops PostgreSQL', () => {
     await pg01.expect('monitor', OCF.notRunning);
   });
 
-  it('stop succeeds if pgcm supervise is restarted meanwhile. Otherwise Pacemaker would fence the node', async () => {
+  it('the stop action survives a restart of pgcm supervise (a failed stop would get the node fenced)', async () => {
     process.kill(pg01.postmaster, 'SIGSTOP');
     const stop = pg01.ok('stop', { stop_timeout: '5' });
     await setTimeout(1_000);
@@ -57,7 +57,7 @@ describe('how the agent stops PostgreSQL', () => {
       try {
         process.kill(receiver, name);
       } catch {
-        // The primary has stopped, so this process has ended.
+        // The primary has stopped, so the walreceiver has already exited.
       }
     };
     signal('SIGSTOP');
@@ -80,7 +80,7 @@ describe('how the agent stops PostgreSQL', () => {
     await pg02.gives(`SELECT pg_last_wal_replay_lsn() >= '${String(last)}'`, 'true');
   });
 
-  it('after kill -9 of the postmaster, its children end, and PostgreSQL stays down until Pacemaker starts it', async () => {
+  it('after kill -9 of the postmaster, its children exit, and PostgreSQL stays down until Pacemaker starts it', async () => {
     pg02.killPostmaster();
     await eventually(async () => (await pg02.processes()).length === 0);
     await pg02.becomes(OCF.notRunning);

@@ -25,7 +25,7 @@ class Load extends BenchProgram<LoadRecord> {
     return this.records.filter((record) => record.kind === 'failure');
   }
 
-  /** Waits for this many more acknowledged statements. */
+  /** Waits until `count` more statements have been acknowledged. */
   async goesOn(count = 20): Promise<void> {
     const enough = this.acks.length + count;
     await eventually(() => this.acks.length >= enough, {
@@ -77,7 +77,7 @@ describe('the program that inserts rows for the benchmark', () => {
     return new Set(rows.map(({ id }) => Number(id)));
   }
 
-  it('inserts every id once, uses all its clients, and records when it began and ended', async () => {
+  it('inserts every id once, uses all its clients, and records the start and end of the run', async () => {
     await load.goesOn(60);
     assert.equal(await load.stop(), 0);
     assert.deepEqual(load.failures, []);
@@ -91,7 +91,7 @@ describe('the program that inserts rows for the benchmark', () => {
   });
 
   it('prepares some statements, and sends other statements with the simple query protocol', async () => {
-    // Only the text of a prepared insert contains $1 instead of the values.
+    // In pg_stat_activity, a prepared insert shows $1, while a simple query shows the values.
     const seen = new Set<boolean>();
     await eventually(async () => {
       const now = await admin.query<{ query: string }>(
@@ -108,8 +108,8 @@ describe('the program that inserts rows for the benchmark', () => {
       await admin.query('select pg_reload_conf()');
     };
     /**
-     * Ends each wait for a standby. Then the commit succeeds with a warning. A statement_timeout would not end such a
-     * wait.
+     * Cancels every backend that is waiting for a standby. Its commit then succeeds with a warning. A statement_timeout
+     * would not end such a wait.
      */
     const cancelled = (): Promise<unknown> =>
       admin.query("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'");
@@ -168,7 +168,7 @@ describe('the program that inserts rows for the benchmark', () => {
     });
   });
 
-  it('counts an ended connection as one failure, connects again, and never repeats a statement', async () => {
+  it('counts a terminated connection as one failure, and reconnects without retrying the statement', async () => {
     const query =
       "select count(pg_terminate_backend(pid))::int as ended from pg_stat_activity where usename = 'app'";
     const { rows } = await admin.query<{ ended: number }>(query);

@@ -8,7 +8,7 @@ import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 export const onlyInFullRun = 'these tests only check the benchmark';
 
-/** The program with which the benchmark inserts rows. It simulates several clients. */
+/** The load generator of the benchmark. It simulates several clients that insert rows. */
 class Load extends BenchProgram<LoadRecord> {
   constructor(config: LoadConfig) {
     super('load-main', config);
@@ -26,7 +26,7 @@ class Load extends BenchProgram<LoadRecord> {
 /** Nothing listens on this address. */
 const deadHost = '127.0.0.9';
 
-describe('the program that inserts rows for the benchmark, with a list of hosts for each client', () => {
+describe('the benchmark load generator with multi-host clients', () => {
   let server: PostgresServer;
   let admin: Client;
   let load: Load | undefined;
@@ -68,7 +68,7 @@ describe('the program that inserts rows for the benchmark, with a list of hosts 
     );
   });
 
-  /** Makes new connections of clients read-only, or writable again. Ends their old connections, as a demotion does. */
+  /** Makes new client sessions read-only, or writable again. Terminates the existing sessions, as a demotion does. */
   async function readOnly(value: 'on' | 'off'): Promise<void> {
     await admin.query(`alter role app set default_transaction_read_only = ${value}`);
     await admin.query("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'");

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-/** A running program of the benchmark, and the records that it has printed so far. */
+/** Runs a benchmark program from bench/inside/, and collects the JSON lines that it prints. */
 export class BenchProgram<R extends { readonly kind: string }> {
   readonly records: R[] = [];
   readonly #child: ChildProcess;

@@ -46,7 +46,7 @@ describe('the simulated proxies of the benchmark', () => {
     closeClients();
   });
 
-  it('register in etcd, together with the address of the primary that they use, and remove their registration when they end', async () => {
+  it('register in etcd with their current route, and deregister on exit', async () => {
     const { proxies } = await list();
     assert.deepEqual(
       proxies.map((proxy) => [proxy.id, proxy.route?.address, proxy.pause.kind, proxy.error]),

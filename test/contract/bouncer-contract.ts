@@ -4,7 +4,7 @@ import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer } from '../../src/domain/bouncer
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 
-/** A PgBouncer, or its fake, with one database `app`. With these functions, a test changes the state of PgBouncer. */
+/** A PgBouncer, or its fake, with one database `app`. Tests use these methods to change its state. */
 export interface BouncerBench {
   readonly bouncer: Bouncer;
   /** Changes the host of `app` in the config file of PgBouncer, without a RELOAD. */
@@ -33,8 +33,8 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
     let alive: NodeJS.Timeout;
 
     before(async () => {
-      // Keep the test process alive. Node.js does not wait for the timers of AbortSignal.timeout, and the fake has no
-      // connections.
+      // Keep the test process alive. With the fake there are no open sockets, and the timers of AbortSignal.timeout do
+      // not prevent Node.js from exiting.
       alive = setInterval(() => undefined, 1_000);
       bench = await open(FIRST);
       bouncer = bench.bouncer;
@@ -84,7 +84,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'was-not-paused');
     });
 
-    it('pauses single databases, shows which databases are paused, and resumes all databases together', async () => {
+    it('a database that was paused by name is listed as paused until `resume` is called', async () => {
       const paused = async (): Promise<unknown> =>
         (await bouncer.databases(soon())).map(({ name: database, paused: is }) => [database, is]);
       await bouncer.pause(['app', 'there is "none"'], soon());
@@ -98,7 +98,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'was-not-paused');
     });
 
-    it('during a global pause, a database is not listed as paused, even if it is then paused by name', async () => {
+    it('during a global pause, pausing a database by name does not set its `paused` flag', async () => {
       await bouncer.pause('all', soon());
       await bouncer.hold(['app'], soon());
       await bouncer.pause(['app'], soon());
@@ -115,7 +115,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       await transaction.end();
     });
 
-    it('a pause succeeds only when the open transaction has ended', async () => {
+    it('a pause waits for the open transaction to end', async () => {
       const transaction = await bench.openTransaction();
       let done = false;
       const pause = bouncer.pause('all', soon()).then(() => (done = true));
@@ -164,7 +164,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal((await bouncer.databases(soon())).length, 1);
     });
 
-    it('refuses commands while it is down. After a restart, it uses the new config file, and nothing is paused', async () => {
+    it('is unavailable while stopped, and restarts unpaused with the current config file', async () => {
       await bouncer.pause('all', soon());
       await bench.editFile(SECOND);
       await bench.stop();

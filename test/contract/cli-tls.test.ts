@@ -31,7 +31,7 @@ class Pgcm {
   async ended(): Promise<number> {
     await eventually(() => this.status !== undefined, {
       limit: 60_000,
-      what: `pgcm has ended. At the start of the wait, its log was:\n${this.log}`,
+      what: `pgcm has exited. At the start of the wait, its log was:\n${this.log}`,
     });
     return this.status ?? -1;
   }
@@ -93,7 +93,7 @@ describe('the options for TLS and api-insecure', () => {
       ...['--pgbouncer-socket-dir', folder, '--proxy-socket', join(folder, 'proxy.sock')],
       ...['--http-address', 'off'],
     );
-    // No PgBouncer is running. The proxy writes the file anyway.
+    // No PgBouncer is running. The proxy writes pgbouncer.ini anyway.
     await eventually(
       () => {
         try {
@@ -117,7 +117,7 @@ describe('the options for TLS and api-insecure', () => {
     assert.match(missing.log, /none: the template cannot be read: /);
   });
 
-  it('failover reaches supervise only if both commands have certificates of the same CA', async () => {
+  it('`pgcm failover` can call `pgcm supervise` only if their certificates come from the same CA', async () => {
     const supervise = start(
       'supervise',
       ...etcdFlags,
@@ -131,7 +131,7 @@ describe('the options for TLS and api-insecure', () => {
     );
     await supervise.says(/"server.listen"/);
     const port = /"port":(\d+)/.exec(supervise.log)?.[1] ?? '';
-    // If other tests keep the processors busy, supervise cannot answer within the default of 2 s.
+    // When other tests keep the CPUs busy, `pgcm supervise` can miss the default timeout of 2 s.
     const patient = ['--health-check-timeout', '10s'];
     const failover = (...flags: string[]): Pgcm =>
       start('failover', ...etcdFlags, ...flags, ...patient, '--failover-api-endpoints', `127.0.0.1:${port}`);
@@ -140,7 +140,7 @@ describe('the options for TLS and api-insecure', () => {
     assert.equal(await trusted.ended(), 3, trusted.log);
     assert.match(trusted.log, /127\.0\.0\.1:\d+: pacemaker: /);
     assert.match(trusted.log, /127\.0\.0\.1:\d+: pgbouncer: /);
-    assert.doesNotMatch(trusted.log, /: etcd: /, 'supervise does not reach etcd over TLS');
+    assert.doesNotMatch(trusted.log, /: etcd: /, 'supervise should have reached etcd over TLS');
     for (const flags of [api(strangers), []]) {
       const refused = failover(...flags);
       assert.equal(await refused.ended(), 3, refused.log);
@@ -148,7 +148,7 @@ describe('the options for TLS and api-insecure', () => {
     }
   });
 
-  it('with api-insecure, supervise accepts the failover command of pgsql-cluster-manager, which has no token and no TLS', async () => {
+  it('with api-insecure, supervise accepts a legacy client that uses neither a token nor TLS', async () => {
     const address = ['--bind-address', '0.0.0.0:0', '--http-address', 'off'];
     const refused = start('supervise', ...etcdFlags, ...address);
     assert.equal(await refused.ended(), 2, refused.log);
@@ -202,7 +202,7 @@ const ORIGINAL = `
 
 type Answer = Pick<grpc.StatusObject, 'code' | 'details'>;
 
-/** A client that sends the same requests as pgsql-cluster-manager, without metadata. */
+/** A client that behaves like pgsql-cluster-manager: it sends no gRPC metadata, and therefore no token. */
 function originalClient(port: string): (rpc: string, request?: object) => Promise<Answer> {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-original-'));
   writeFileSync(join(folder, 'failover.proto'), ORIGINAL);

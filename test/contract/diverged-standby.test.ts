@@ -15,12 +15,12 @@ import { closeClients, connect, forever } from './etcd-support.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 export const onlyInFullRun =
-  'it checks a rare case: a standby connects again and again, for some milliseconds each time';
+  'it checks a rare case: a standby keeps reconnecting, and each connection lasts only a few milliseconds';
 
 /**
- * Only pg03 received the last WAL of the old primary. Then pg02 was promoted without this WAL. Now pg03 connects to
- * pg02 again and again, for some milliseconds each time. PostgreSQL shows pg03 as "streaming". But pg03 reports that it
- * has more WAL than pg02 has sent.
+ * Only pg03 received the last WAL of the old primary. Then pg02 was promoted without this WAL. Now pg03 keeps
+ * reconnecting to pg02, and each connection lasts only a few milliseconds. PostgreSQL shows pg03 as "streaming". But
+ * pg03 reports that it has more WAL than pg02 has sent.
  */
 describe('a standby with WAL that the new primary lacks', () => {
   let servers: EtcdServers;
@@ -73,8 +73,8 @@ describe('a standby with WAL that the new primary lacks', () => {
   });
 
   /**
-   * Waits until the diverged standby has tried to follow the primary this many more times. Each attempt fails. During
-   * the wait, `meanwhile` is called again and again.
+   * Waits until the diverged standby has tried to follow the primary another `count` times. Each attempt fails. The
+   * callback `meanwhile` runs repeatedly during the wait.
    */
   const attempts = async (count: number, meanwhile: () => Promise<void>): Promise<void> => {
     const log = join(standby.data, 'log', 'attempts');
@@ -108,7 +108,7 @@ describe('a standby with WAL that the new primary lacks', () => {
     );
   });
 
-  it('must not be promoted until it is rebuilt. A healthy standby may be promoted', async () => {
+  it('is kept out of the entitlement record until it is rebuilt', async () => {
     const log = new FakeLog();
     const store = new EtcdEntitlementStore(
       connect(servers),

@@ -1,6 +1,7 @@
 /**
  * A program that watches the address of the primary in etcd, takes the failover lock, and then closes its etcd client.
- * After that, the program must end by itself. It prints its steps, so that a failed test can show them.
+ * After that, the process must exit on its own, which proves that the client left no socket or timer open. The program
+ * prints its steps, so that a failed test can show them.
  *
  * Usage: node etcd-client-process.js ENDPOINT...
  */
@@ -17,8 +18,8 @@ process.on('unhandledRejection', (error) => {
 
 const etcd = connect({ endpoints: process.argv.slice(2) }, { timeout: 1_000, dialTimeout: 500 });
 const following = routesOf(etcd)
-  .follow(() => say('follow has reported the route'), forever)
-  .catch((error: unknown) => say(`follow has failed: ${describeError(error)}`));
+  .follow(() => say('the watch has reported the route'), forever)
+  .catch((error: unknown) => say(`the watch has failed: ${describeError(error)}`));
 const lock = new EtcdFailoverLock(etcd, '/master', new FakeLog(), 120_000);
 const holder = { id: 'child', host: 'here', pid: process.pid, since: 'now' };
 const locking = lock

@@ -11,10 +11,10 @@ import { closeClients, connect, forever } from './etcd-support.js';
 export const onlyInFullRun = 'this test measures for 15 s';
 
 const proxies = 5;
-/** Long enough for several renewals of each lease, and for a check of PgBouncer, which happens every 10 s. */
+/** Long enough for each proxy to renew its etcd lease several times, and to check its PgBouncer (every 10 s). */
 const observedMs = 15_000;
 
-describe('proxies, while nothing changes', () => {
+describe('idle proxies', () => {
   let servers: EtcdServers;
   let program: BenchProgram<ProxiesRecord> | undefined;
   before(async () => (servers = await EtcdServers.start()));
@@ -52,14 +52,14 @@ describe('proxies, while nothing changes', () => {
     );
     assert.equal(work.puts, 0);
     // The test itself makes one call, to read the revision.
-    assert.ok(work.calls <= 1, `etcd handled ${work.calls} calls, but only the call of the test is expected`);
+    assert.ok(work.calls <= 1, `etcd handled ${work.calls} calls, but only one is expected (from this test)`);
     // A lease lasts 10 s. Each proxy renews its lease three times in this period.
     const renewals = (proxies * observedMs) / (10_000 / 3);
     assert.ok(
       Math.abs(work.leaseRenewals - renewals) <= proxies,
       `the proxies renewed their leases ${work.leaseRenewals} times, but about ${renewals} times are expected`,
     );
-    // Each proxy sends one message every 2 s to check all its watches.
+    // Each proxy sends one message every 2 s to check that its etcd watches are still alive.
     const signs = (proxies * observedMs) / 2_000;
     assert.ok(
       work.watchMessages <= signs + proxies,

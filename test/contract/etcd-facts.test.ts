@@ -52,7 +52,7 @@ describe('topology and history in etcd', () => {
       });
     });
 
-    it('is not replaced by an older topology, even if the writer has not read the newer topology', async () => {
+    it('cannot be set back to an older timeline by a writer that missed the last update', async () => {
       const old = topologiesOf(connect(servers));
       await old.publish(topologyOf(), undefined, forever);
       const newer = topologiesOf(connect(servers));
@@ -69,7 +69,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await newer.read(forever), lost);
     });
 
-    it('is written only once, together with the address of the primary, even if the answer of etcd is lost', async () => {
+    it('a write of topology and route is applied exactly once, even if the response from etcd is lost', async () => {
       const relay = await Relay.to(servers.member(0).url);
       const topologies = topologiesOf(connect({ endpoints: [relay.url, servers.member(1).url] }));
       await topologies.publish(topologyOf(), undefined, forever);

@@ -19,8 +19,8 @@ const lockOf = (etcd: Etcd, ttl = 120_000): EtcdFailoverLock =>
   new EtcdFailoverLock(etcd, '/master', new FakeLog(), ttl);
 
 /**
- * A mandate is sent with each request of a switchover. It consists of the id of the switchover and the revision of its
- * failover lock. A request is refused if the switchover does not hold this lock any more.
+ * Every request from a switchover carries a mandate: the switchover's id, and the etcd revision of its failover lock. A
+ * request is refused if the switchover does not hold this lock any more.
  */
 describe('how other processes see the failover lock in etcd', () => {
   let servers: EtcdServers;
@@ -51,7 +51,7 @@ describe('how other processes see the failover lock in etcd', () => {
         await program.prints(/^\/master\/[0-9a-f]+$/m);
         return () => program.kill();
       },
-      // Nobody renews this lease of 6 s. removeDead watches the lease for half of this time.
+      // Nobody renews this 6 s lease. removeDead() watches it for half its TTL before it declares the holder dead.
       dead: async (who) => {
         const { id } = await etcd.grantLease(6, forever);
         await etcd.put(`/master/${id.toString(16)}`, lockHolder.serialise(who), forever, id);
@@ -70,7 +70,7 @@ describe('how other processes see the failover lock in etcd', () => {
     await held.release(forever);
   });
 
-  it('a lock without a lease is removed. A lock whose lease has ended is reported as gone', async () => {
+  it('removeDead() removes a lock that has no lease, and returns "gone" if the lease is revoked', async () => {
     const etcd = connect(servers);
     const view = new EtcdLockView(etcd, '/master');
     await etcd.put('/master/abc', 'somebody', forever);
@@ -87,7 +87,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.equal(await removing, 'gone');
   });
 
-  it('a lock is not removed if there was no time to find out whether its lease is renewed', async () => {
+  it('removeDead() keeps the lock if it times out while watching the lease for a renewal', async () => {
     const etcd = connect(servers);
     const { id } = await etcd.grantLease(60, forever);
     await etcd.put('/master/abc', '', forever, id);
@@ -100,7 +100,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.deepEqual(await view.owner(forever), found);
   });
 
-  it('the error for an old mandate names the lock holder, but hides the current id and revision', async () => {
+  it('the error for a stale mandate names the current lock holder, but not its id and revision', async () => {
     const etcd = connect(servers);
     const mandates = new EtcdMandateCheck(etcd, '/master');
     const old = { switchover: 'S0', lockRevision: 1n };
@@ -120,7 +120,7 @@ describe('how other processes see the failover lock in etcd', () => {
     const held = await lockOf(etcd).acquire({ ...holder, id: 'the-secret-id' }, forever);
     const told = await refusal();
     assert.match(told, /any more\. Now the lock is held by a switchover on host "pg01", pid 42/);
-    // The id and the revision together would be a valid mandate.
+    // With the id and the revision, the caller could forge a valid mandate.
     assert.doesNotMatch(told, /the-secret-id/);
     assert.doesNotMatch(told, new RegExp(`\\b${held.revision}\\b`));
   });

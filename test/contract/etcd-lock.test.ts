@@ -51,8 +51,8 @@ describe('the failover lock', () => {
   }
 
   /**
-   * Simulates pgsql-cluster-manager, the predecessor of pgcm, with `etcdctl lock`. pgsql-cluster-manager and etcdctl
-   * both use the mutex of etcd's Go client.
+   * Simulates pgsql-cluster-manager, the predecessor of pgcm, by running `etcdctl lock`. Both programs use the mutex of
+   * etcd's Go client.
    */
   function original(key = '/master'): Program {
     const program = new Program('etcdctl', [
@@ -77,7 +77,7 @@ describe('the failover lock', () => {
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  it("has a key that ends with the lease id, like etcd's own mutex, and a value that names the holder", async () => {
+  it("stores its holder under a key in the format of etcd's own mutex", async () => {
     const held = await lockOf().acquire(holder, forever);
     const [key, ...others] = await contenders();
     assert.deepEqual(others, []);
@@ -104,7 +104,7 @@ describe('the failover lock', () => {
     await second.release(forever);
   });
 
-  it('if a process stops waiting, the error names the holder, and the process leaves no key and no lease in etcd', async () => {
+  it('a process that gives up waiting reports who holds the lock, and leaves nothing behind in etcd', async () => {
     const held = await lockOf().acquire(holder, forever);
     await assert.rejects(giveUp('S2'), (error) => {
       assert.ok(hasCode(error, 'lock-held'), describeError(error));
@@ -122,7 +122,7 @@ describe('the failover lock', () => {
     assert.equal((await leases()).length, 0);
   });
 
-  it('cannot be taken while pgsql-cluster-manager holds it. The error names the key and the lease of this holder', async () => {
+  it('cannot be taken while pgsql-cluster-manager holds it', async () => {
     const theirs = original();
     await theirs.prints(/^\/master\/[0-9a-f]+$/m);
     const key = theirs.output.trim();
@@ -176,7 +176,7 @@ describe('the failover lock', () => {
     await theirs.prints(/^\/site-a\/master\//m);
   });
 
-  it('is free when the lease of a killed holder has ended', async () => {
+  it('becomes free when the lease of a killed holder expires', async () => {
     const theirs = child(SHORT);
     await theirs.prints(/^held$/m);
     await theirs.kill();
@@ -186,13 +186,13 @@ describe('the failover lock', () => {
     await (await lockOf().acquire(holder, forever)).release(forever);
   });
 
-  it('is held for longer than one lease while its holder is alive', async () => {
+  it('stays held beyond the lease TTL as long as its holder is alive', async () => {
     const held = await lockOf({ ttl: 3_000 }).acquire(holder, forever);
     await stays(async () => !held.lost.aborted && (await contenders()).length === 1, 6_500);
     await held.release(forever);
   });
 
-  it('when a frozen holder continues, it notices immediately that it has lost the lock', async () => {
+  it('a frozen holder notices that it has lost the lock as soon as it resumes', async () => {
     const relay = await Relay.to(servers.member(0).url);
     const theirs = child(SHORT, relay.url);
     await theirs.prints(/^held$/m);
@@ -202,7 +202,8 @@ describe('the failover lock', () => {
     relay.hold();
     theirs.signal('SIGSTOP');
     const ours = await lockOf().acquire(holder, forever);
-    // Ask the frozen process whether it still holds the lock. After SIGCONT, it then answers before any timer runs.
+    // While the process is still frozen, ask it whether it holds the lock. That way, it answers right after SIGCONT,
+    // before any of its timers fire.
     theirs.write('?\n');
     theirs.signal('SIGCONT');
     await eventually(() => theirs.output.split('\n').length === 4);
@@ -273,7 +274,7 @@ describe('the failover lock', () => {
   }
 });
 
-/** The lease id at the end of the key of a held lock. The order of `keys` does not show which key holds the lock. */
+/** Extracts the lease id from the holder's key. The order of `keys` does not show which key holds the lock. */
 function leaseOf(keys: readonly string[], held: HeldLock): string {
   const own = 'key' in held ? String(held.key) : '';
   assert.ok(keys.includes(own));

@@ -35,7 +35,7 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('leadElsewhere() does not update the time of the last contact if the etcd member has no quorum', async () => {
+  it('in leadElsewhere(), an answer from a member without quorum does not count as contact with etcd', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -59,7 +59,7 @@ describe('the etcd client when members fail', () => {
       );
       await hurt(preferred());
       try {
-        // The read notices the failure within the deadline of one call. After that, the write uses a live member.
+        // The read detects the failure and switches members before its deadline. The write then goes to a live member.
         const reading = await routes.read(forever);
         assert.ok(reading.kind === 'route' && reading.route.address === a);
         assert.equal((await routes.publish(b, reading.route.revision, forever)).kind, 'published');
@@ -73,7 +73,8 @@ describe('the etcd client when members fail', () => {
     it(`a write succeeds even if the client has not noticed yet that its current member is ${what}`, async () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
-      // The client trusts a member that has just answered. Wait until it would check the member before a write.
+      // Before a write, the client checks that the member is alive, unless it has just answered. Sleep so that this
+      // check is not skipped.
       await new Promise((resolve) => setTimeout(resolve, 600));
       await hurt(preferred());
       try {
@@ -84,7 +85,7 @@ describe('the etcd client when members fail', () => {
       etcd.close();
     });
 
-    it(`continues to follow the route if the member that sends the changes is ${what}`, async () => {
+    it(`continues to follow the route if the member that serves the watch is ${what}`, async () => {
       const etcd = connect(servers);
       const log = new FakeLog();
       const follow = new Follow(routesOf(etcd, log));
@@ -121,8 +122,8 @@ describe('the etcd client when members fail', () => {
       await other.put('/master', b, forever);
       await etcd.get('/another', forever);
       await eventually(() => follow.address === b);
-      // Without the call `get`, the client would need up to 3.5 s: the watch sends a request every 2 s, and waits 1.5 s
-      // for the answer.
+      // Without the `get()` above, the client would need up to 3.5 s: the watch sends a request every 2 s, and waits
+      // 1.5 s for the answer.
       const took = performance.now() - start;
       assert.ok(took < 3_000, `the client received the new route only after ${took} ms`);
       assert.match(
@@ -206,7 +207,7 @@ describe('the etcd client when members fail', () => {
     await follow.stop();
   });
 
-  it('continues soon when all members are back after a crash', async (t) => {
+  it('recovers quickly after all members crash and restart', async (t) => {
     const etcd = connect(servers);
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log));
@@ -214,7 +215,7 @@ describe('the etcd client when members fail', () => {
     await eventually(() => follow.address === a);
     await servers.killAll();
     await eventually(() => log.of(events.pollError).length > 0);
-    // After each failed attempt, the client waits longer. Sleep until this wait has reached its maximum.
+    // Sleep until the client's retry backoff has reached its maximum.
     await new Promise((resolve) => setTimeout(resolve, 3_000));
     const other = connect(servers);
     for (const member of servers.members) member.start();
@@ -231,7 +232,7 @@ describe('the etcd client when members fail', () => {
     await follow.stop();
   });
 
-  it('continues soon when all frozen members run again', async (t) => {
+  it('recovers quickly after all members are frozen and thawed', async (t) => {
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd));
     await etcd.put('/master', a, forever);
@@ -329,8 +330,8 @@ describe('the etcd client when members fail', () => {
 });
 
 /**
- * Repeats a write until etcd accepts it. Do not pass the client that is tested, because the write could make this
- * client reconnect sooner.
+ * Retries a write until etcd accepts it. Do not pass the client under test: the write could make it reconnect sooner
+ * than it would on its own.
  */
 async function written(etcd: Etcd, address: string): Promise<void> {
   await eventually(

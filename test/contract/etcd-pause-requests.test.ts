@@ -56,7 +56,7 @@ describe('pause requests in etcd', () => {
     });
   });
 
-  it('are stored as JSON, below the namespace, and with the lease of the failover lock', async () => {
+  it('are stored as JSON under the namespace prefix, attached to the lease of the failover lock', async () => {
     const etcd = connect(servers, { namespace: '/site-a' });
     const held = await acquire(etcd);
     await requestsOf(etcd).write(pause, held, forever);
@@ -99,7 +99,7 @@ describe('pause requests in etcd', () => {
     assert.equal(await requests.read(forever), undefined);
   });
 
-  it('are logged if they are invalid, and count as no request', async () => {
+  it('are logged and treated as absent if they are invalid', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     const seen: (PauseRequest | undefined)[] = [];
@@ -117,14 +117,14 @@ describe('pause requests in etcd', () => {
     await following;
   });
 
-  it('are written only once, even if the client repeats a write whose answer was lost', async () => {
+  it('are written only once, even if the client retries a write whose response was lost', async () => {
     const relay = await Relay.to(servers.member(0).url);
     const etcd = connect({ endpoints: [relay.url, servers.member(1).url] });
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);
     const first = await requests.write(pause, held, forever);
-    // The answer to this write is lost, so the client repeats the write. But the client must notice that etcd already
-    // has this request.
+    // The response to this write is lost, so the client retries. But the client must notice that etcd already has this
+    // request.
     relay.swallowAnswersAfter('"release"');
     const second = await requests.write({ ...pause, phase: 'release', release: first }, held, forever);
     assert.equal(second, first + 1n);
@@ -134,7 +134,7 @@ describe('pause requests in etcd', () => {
     await relay.close();
   });
 
-  it('are not overwritten with an older request when a frozen member continues', async () => {
+  it('are not overwritten with an older request when a frozen etcd member resumes', async () => {
     const etcd = connect(servers);
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);

@@ -29,7 +29,7 @@ describe('a program that uses etcd', () => {
     ['is dead', () => servers.killAll(), () => undefined],
     ['is frozen', () => servers.member(0).freeze(), () => servers.member(0).thaw()],
   ] as const) {
-    it(`ends by itself after it has closed its etcd client, while etcd ${what}`, async () => {
+    it(`exits on its own after closing its etcd client while etcd ${what}`, async () => {
       await hurt();
       try {
         await endsByItself([servers.member(0).url]);
@@ -60,7 +60,7 @@ async function endsByItself(endpoints: readonly string[]): Promise<void> {
   try {
     await program.prints(/^done$/m);
     await eventually(() => program.ended, {
-      what: `the program has ended. At the start of the wait, its output was:\n${program.output}${program.errors}`,
+      what: `the program has exited. Its output before the test began to wait:\n${program.output}${program.errors}`,
     });
     assert.equal(await program.exit(), 0, program.output);
     assert.doesNotMatch(program.output, /UNHANDLED/);
@@ -72,7 +72,7 @@ async function endsByItself(endpoints: readonly string[]): Promise<void> {
 
 /**
  * A port that does not answer connection requests, like a host that is switched off. A frozen process listens on this
- * port, and the queue of new connections is full.
+ * port, and its listen backlog is full.
  */
 class SilentHost {
   readonly url: string;
@@ -88,14 +88,14 @@ class SilentHost {
     listener.signal('SIGSTOP');
     const sockets: Socket[] = [];
     let connected = 0;
-    // Fill the queue.
+    // Fill the backlog.
     for (let i = 0; i < 8; i += 1) {
       const socket = connectSocket(port, '127.0.0.1', () => (connected += 1));
       socket.on('error', () => undefined);
       sockets.push(socket);
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
-    assert.ok(connected < sockets.length, 'the queue of connections is not full');
+    assert.ok(connected < sockets.length, 'the listen backlog is not full');
     return new SilentHost(`http://127.0.0.1:${port}`, listener, sockets);
   }
 

@@ -55,7 +55,7 @@ describe('proxies that register in etcd', () => {
     });
   });
 
-  it('register with a lease, and stay on the list of proxies that were ever seen', async () => {
+  it('write a key with a lease under proxies/, and a permanent key under proxies-seen/', async () => {
     const etcd = connect(servers, { namespace: '/site-a' });
     register(etcd).set(proxyOf('app01'));
     const at = async (key: string): Promise<string> => servers.etcdctl(['get', key, '-w', 'json']);
@@ -64,7 +64,7 @@ describe('proxies that register in etcd', () => {
     assert.ok(seen.includes('"kvs"') && !seen.includes('"lease":'), seen);
   });
 
-  it('disappear with their lease if their process dies, but stay on the list of proxies that were ever seen', async () => {
+  it('lose their registration if their process dies, but keep their key under proxies-seen/', async () => {
     const etcd = connect(servers);
     const other = registryOf(connect(servers));
     register(etcd, { ttl: 1_000 }).set(proxyOf('app01'));
@@ -104,7 +104,7 @@ describe('proxies that register in etcd', () => {
     assert.equal(log.of(events.etcdRegistrationError).length, 0);
   });
 
-  it('log a conflict if two of them have the same name, and wait before they overwrite each other', async () => {
+  it('log a conflict if two of them have the same name, and back off between writes to the shared key', async () => {
     const log = new FakeLog();
     const etcd = connect(servers);
     register(etcd, { log }).set(proxyOf('app01', { instance: 'one' }));
@@ -181,7 +181,7 @@ describe('proxies that register in etcd', () => {
     await following;
   });
 
-  it('need a name that can be part of a key', () => {
+  it('must have a name that is safe to use in an etcd key', () => {
     const etcd = connect(servers);
     for (const id of ['', '../master', 'a/b', 'a b', '\u001b', 'x'.repeat(129)]) {
       assert.throws(

@@ -91,7 +91,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name } };
   };
 
-  it('the proxy ignores the outdated route, supervise corrects it, and later changes reach the proxy', async () => {
+  it('the proxy keeps following the current primary, and never applies the stale route from the backup', async () => {
     const manager = new FakeManager();
     manager.local = 'pg03';
     startSupervise(manager);
@@ -101,7 +101,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
       proxy.state.kind === 'applied' && proxy.state.route.address === address;
     await eventually(() => leadsTo(PG01));
     const backup = await servers.save();
-    // Because of these writes, the next route gets a high revision. All revisions after the restore are lower.
+    // Advance the revision, so that the next route has a higher revision than anything written after the restore.
     await write(20);
     moveTo(manager, 'pg02');
     await eventually(() => leadsTo(PG02));
@@ -142,7 +142,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     (await etcd.watch({ range, from: revision + 1n }, ignore, forever)).close();
   });
 
-  it('a proxy registers again, and appears again in the list of all proxies that have ever registered', async () => {
+  it('a proxy that is missing from the backup reappears among both the running and the known proxies', async () => {
     await servers.etcdctl(['put', '/other', 'x']);
     const backup = await servers.save();
     await write(5);
@@ -162,7 +162,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isThere, { limit: 20_000 });
   });
 
-  it('a proxy replaces the older state from the backup with its current state', async () => {
+  it('a proxy overwrites its stale registration from the backup', async () => {
     const etcd = connect(servers);
     const registration = proxyRegistration(etcd, { id: 'app01', host: 'app01' }, log);
     run(registration);
@@ -177,7 +177,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isNewer);
   });
 
-  it('a proxy replaces the older state from the backup even if its watch has never reported the newer state', async () => {
+  it('a proxy overwrites its stale registration even if its watch delivered no events before the restore', async () => {
     const { etcd, end } = withSilentWatch(servers);
     const registration = proxyRegistration(etcd, { id: 'app01', host: 'app01' }, log);
     run(registration);
@@ -193,7 +193,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isNewer);
   });
 
-  it('supervise publishes the primary again even if its watch has never reported the first publication', async () => {
+  it('supervise republishes the route even if its watch delivered no events before the restore', async () => {
     await servers.etcdctl(['put', '/master', PG02]);
     const backup = await servers.save();
     const { etcd, end } = withSilentWatch(servers);
@@ -207,7 +207,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isRight);
   });
 
-  it('watchers accept the restored list of promotable members, although they have seen a newer list', async () => {
+  it('watchers accept the restored entitlement record, although they have seen a newer one', async () => {
     const store = new EtcdEntitlementStore(
       connect(servers),
       { pollInterval: 60_000, getTimeout: 3_000 },
@@ -222,15 +222,18 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await servers.etcdctl(['put', keys.entitlement, 'new']);
     await eventually(() => (readings.at(-1)?.revision ?? 0n) > (old?.revision ?? 0n));
     await servers.restore(backup);
-    // Readers ignore a record if they have already seen a higher revision. So the store must first
-    // report that there is no record.
+    // Readers ignore a record if they have already seen a higher revision. To reset them, the store must report the
+    // record as missing before it delivers the restored one.
     await eventually(
       () => readings.at(-2)?.kind === 'missing' && readings.at(-1)?.revision === old?.revision,
     );
   });
 });
 
-/** A client whose watches report nothing. `end` ends these watches with an error. Later watches work normally. */
+/**
+ * Returns an etcd client whose watches deliver no events. Calling end() makes these watches fail. Later watches work
+ * normally.
+ */
 function withSilentWatch(servers: EtcdServers): { readonly etcd: Etcd; readonly end: () => void } {
   const etcd = connect(servers);
   const open = etcd.watch.bind(etcd);

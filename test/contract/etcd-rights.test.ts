@@ -90,7 +90,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     closeClients();
   });
 
-  it('supervise can write the topology and the record of who may be promoted, and can follow the route', async () => {
+  it('supervise can write the topology and the entitlement record, and can watch the route', async () => {
     const etcd = as('pgcm-supervise');
     const topologies = topologiesOf(etcd);
     const published = await topologies.publish(topologyOf(), { address: first, expected: 0n }, forever);
@@ -110,7 +110,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await new EtcdHistoryStore(etcd).since(undefined, forever);
   });
 
-  it('proxy can follow the route, register, and remove its registration when it ends', async () => {
+  it('proxy can watch the route, register, and deregister on exit', async () => {
     const root = as('root');
     await topologiesOf(root).publish(topologyOf(), { address: first, expected: 0n }, forever);
     const [template, ini] = [join(folder, 'template'), join(folder, 'pgbouncer.ini')];
@@ -135,7 +135,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     );
   });
 
-  it('proxy cannot write the route, the lock, a pause request, or the record of who may be promoted', async () => {
+  it('proxy cannot write the route, the lock, a pause request, or the entitlement record', async () => {
     const etcd = as('pgcm-proxy');
     const others = ['/master', '/master/1', keys.request, keys.entitlement, keys.topology];
     for (const key of [...others, `${keys.history}1`]) {
@@ -148,7 +148,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     );
   });
 
-  it('failover can take the lock, request a pause and write its report. cleanup can remove the lock of a dead failover', async () => {
+  it('failover can write its keys, and cleanup can remove a stale lock', async () => {
     const etcd = as('pgcm-failover');
     const requests = new EtcdPauseRequests(etcd, followed, new FakeLog());
     const held = await lockOf(etcd);
@@ -166,7 +166,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await held.release(forever);
     await new EtcdHistoryStore(etcd).add(reportOf('S1'), forever);
 
-    // Pretend that the failover S2 has died. So nobody renews its lease.
+    // Simulate a crashed `pgcm failover`: its lock has a lease that nobody renews.
     const lease = await etcd.grantLease(10, forever);
     const died = { id: 'S2', host: 'client01', pid: 42, since: '2026-01-01T00:00:00Z' };
     await etcd.put('/master/1', JSON.stringify(died), forever, lease.id);
@@ -177,7 +177,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await etcd.put('/master/2', JSON.stringify(died), forever);
     await as('root').put(`${keys.proxiesSeen}app01`, '{}', forever);
     const cleanup = pgcm('cleanup', '--forget-proxy', 'app01', '--failover-api-endpoints', '127.0.0.1:1');
-    // No failover API answers here. The command still does its work in etcd.
+    // The command fails because it cannot reach any `pgcm supervise`, but it still cleans up etcd.
     assert.equal(await cleanup.exit(), 6, cleanup.errors);
     assert.doesNotMatch(cleanup.output + cleanup.errors, denied);
     for (const key of ['/master/2', `${keys.proxiesSeen}app01`]) {
@@ -205,7 +205,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     assert.match(uri.output, /^postgresql:/);
   });
 
-  it('adopt can replace the record of who may be promoted', async () => {
+  it('adopt can replace the entitlement record', async () => {
     const entitlements = entitlementsOf(as('pgcm-adopt'));
     const record: Entitlement = {
       ...{ system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 },

@@ -23,7 +23,7 @@ describe('the route in etcd', () => {
     await servers.etcdctl(['del', '', '--from-key=true']);
   });
 
-  it('can be read after it was published, and replaced only by a writer that knows its revision', async () => {
+  it('can be replaced only by a writer that knows its current revision', async () => {
     const etcd = connect(servers);
     const routes = routesOf(etcd);
     assert.deepEqual(await routes.read(forever), { kind: 'missing', revision: 0n });
@@ -53,7 +53,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('`follow` reports a write, a deletion, and a new key immediately', async () => {
+  it('follow() immediately reports when the key is created, updated or deleted', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log));
@@ -126,14 +126,14 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('can be watched even if etcd has compacted the history that a watch would need', async () => {
+  it('can still be watched after etcd has compacted its history', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     await etcd.put('/master', first, forever);
     const revision = await etcd.put('/master', first, forever);
     await servers.etcdctl(['compact', String(revision)]);
     const late = await etcd.watch({ range: { key: '/master' }, from: 1n }, () => undefined, forever);
-    assert.match((await late.ended).message, /already deleted the changes before revision \d+/);
+    assert.match((await late.ended).message, /already compacted its history before revision \d+/);
 
     const follow = new Follow(routesOf(etcd, log));
     await eventually(() => log.of(events.watchStart).length === 1);
@@ -149,7 +149,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('`follow` ignores a polled value if its watch has already delivered a newer one', async () => {
+  it('follow() ignores a polled value if its watch has already delivered a newer one', async () => {
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd, new FakeLog(), 5));
     for (let i = 0; i < 50; i += 1) await etcd.put('/master', i % 2 === 0 ? first : second, forever);
@@ -160,7 +160,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('`follow` ends when its signal aborts, and reports nothing after that', async () => {
+  it('follow() returns when its signal is aborted, and reports nothing after that', async () => {
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd));
     await eventually(() => follow.last !== undefined);
@@ -170,7 +170,7 @@ describe('the route in etcd', () => {
     await stays(() => follow.readings.length === before, 100);
   });
 
-  it('`follow` ends with the error that its callback throws', async () => {
+  it('follow() rethrows an error from its callback', async () => {
     const etcd = connect(servers);
     const routes = routesOf(etcd);
     const failing = routes.follow((reading) => {
@@ -181,7 +181,7 @@ describe('the route in etcd', () => {
     await failed;
   });
 
-  it('a read fails after an abort. If the client is closed, the error names the failed read and the member', async () => {
+  it('read() fails with a clear error if its signal is aborted or the etcd client is closed', async () => {
     const etcd = connect(servers);
     await assert.rejects(routesOf(etcd).read(AbortSignal.abort()), (error) => hasCode(error, 'aborted'));
     etcd.close();

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { eventually } from '../support/eventually.js';
 
-/** PEM files, for the members and for etcdctl. */
+/** PEM files, for the etcd members and for etcdctl. */
 export interface ServerTls {
   readonly ca: string;
   readonly serverCert: string;
@@ -24,13 +24,16 @@ export interface EtcdServersOptions {
 
 const run = promisify(execFile);
 
-/** Real etcd members on free ports of this machine. Their data is in a temporary folder. Their elections are fast. */
+/**
+ * Real etcd members on free ports of this machine. Their data is in a temporary folder. They use a short election
+ * timeout.
+ */
 export class EtcdServers {
   readonly members: readonly EtcdMember[];
   readonly #folder: string;
   readonly #tls: ServerTls | undefined;
 
-  /** Starts the members, and waits until they answer. The test must call `stop` in `after`. */
+  /** Starts the members, and waits until they answer. The test must call `stop()` in its `after` hook. */
   static async start({ members: count = 1, tls }: EtcdServersOptions = {}): Promise<EtcdServers> {
     const folder = await mkdtemp(join(tmpdir(), 'pgcm-etcd-'));
     const ports = await freePorts(count * 2);
@@ -71,7 +74,7 @@ export class EtcdServers {
     return member;
   }
 
-  /** Starts every member that is not running, and waits for a linearizable answer. */
+  /** Starts every member that is not running, and waits until etcd has a quorum. */
   async startAll(): Promise<void> {
     for (const member of this.members) member.start();
     await eventually(() => this.answers(), {
@@ -91,7 +94,7 @@ export class EtcdServers {
       await this.etcdctl(['--command-timeout=1s', 'get', '/is-etcd-there']);
       return true;
     } catch (error) {
-      // If etcd requires a login, a refusal also counts as an answer.
+      // If authentication is enabled, an authentication error also counts as an answer.
       return /user name is empty|permission denied/.test(String(error));
     }
   }
@@ -109,7 +112,7 @@ export class EtcdServers {
       env: { PATH: process.env['PATH'], ETCDCTL_API: '3' },
       timeout: 30_000,
     });
-    // etcdctl may end before it has read its input. Ignore the error that this causes.
+    // etcdctl may exit before it has read its input. Ignore the error that this causes.
     running.child.stdin?.on('error', () => undefined).end(options.input ?? '');
     return (await running).stdout;
   }
@@ -119,8 +122,8 @@ export class EtcdServers {
       Endpoint: string;
       Status: { leader: bigint; header: { member_id: bigint } };
     }[];
-    // A JavaScript number cannot hold the last digits of these ids. This is no problem, because the ids of two members
-    // also differ in their first digits.
+    // JSON.parse rounds the 64-bit member IDs. That is harmless: the leading digits are enough to tell the members
+    // apart.
     const url = status.find(({ Status }) => Status.leader === Status.header.member_id)?.Endpoint;
     const leader = this.members.find((member) => member.url === url);
     assert.ok(leader, 'etcd has no leader');
@@ -135,14 +138,16 @@ export class EtcdServers {
     return follower;
   }
 
-  /** Writes a backup. Works only with a single member. @returns the file */
+  /** Takes a backup. Works only with a single member. @returns the path of the backup file */
   async save(): Promise<string> {
     const file = join(this.#folder, 'snapshot');
     await this.etcdctl(['snapshot', 'save', file]);
     return file;
   }
 
-  /** Restores a backup, as an administrator does. Works only with a single member. This member keeps its address. */
+  /**
+   * Restores a backup, the way an administrator would. Works only with a single member. This member keeps its address.
+   */
   async restore(file: string): Promise<void> {
     const member = this.member(0);
     await member.kill();
@@ -150,7 +155,7 @@ export class EtcdServers {
     await this.startAll();
   }
 
-  /** Ends all members and removes their data. */
+  /** Kills all members and removes their data. */
   async stop(): Promise<void> {
     await this.killAll();
     await rm(this.#folder, { recursive: true, force: true });
@@ -174,7 +179,7 @@ export class EtcdMember {
     this.#args = args;
   }
 
-  /** The latest log of this member, for the messages of failed tests. */
+  /** The tail of this member's log, for use in test failure messages. */
   get output(): string {
     return this.#output;
   }
@@ -205,12 +210,12 @@ export class EtcdMember {
     await run('etcdctl', ['snapshot', 'restore', file, ...args], { env, timeout: 30_000 });
   }
 
-  /** Sends SIGKILL, and waits until the process has ended. */
+  /** Sends SIGKILL, and waits for the process to exit. */
   async kill(): Promise<void> {
     await this.#end('SIGKILL');
   }
 
-  /** Sends SIGTERM, and waits until the process has ended. */
+  /** Sends SIGTERM, and waits for the process to exit. */
   async terminate(): Promise<void> {
     await this.#end('SIGTERM');
   }
@@ -266,13 +271,13 @@ function memberArguments(
   ];
 }
 
-/** The processes of running members. They are killed when the test process ends, even if a test has failed. */
+/** The processes of running members. They are killed when the test process exits, even if a test has failed. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
 
-/** Finds different ports that are free at the moment. */
+/** Returns `count` distinct ports that are currently free. */
 async function freePorts(count: number): Promise<readonly number[]> {
   const servers = await Promise.all(
     Array.from({ length: count }, async () => {

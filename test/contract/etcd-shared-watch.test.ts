@@ -49,7 +49,7 @@ describe('the watches of one client', () => {
       return now.streams === streams && now.watchers === watchers;
     });
 
-  it('share one stream, report only changes of their own keys, and can end one by one', async () => {
+  it('share one gRPC stream, but report changes and stop independently', async () => {
     const etcd = connect(servers);
     const writer = connect(servers);
     const follows = ['/a', '/b', '/c'].map((key) => new Followed(etcd, key));
@@ -102,7 +102,7 @@ describe('the watches of one client', () => {
     await again.stop();
   });
 
-  it('all continue after the stream has broken', async () => {
+  it('all resume after a restart of etcd breaks the stream', async () => {
     const etcd = connect(servers);
     const follows = ['/e', '/f'].map((key) => new Followed(etcd, key));
     await have(1, 2);

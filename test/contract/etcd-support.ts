@@ -4,7 +4,7 @@ import type { RouteReading, RouteStore } from '../../src/domain/stores.js';
 import { FakeLog } from '../fakes/log.js';
 import type { EtcdServers } from './etcd-server.js';
 
-/** A signal that never aborts. Calls end by their own deadlines. */
+/** A signal that never aborts. Each call still has its own timeout. */
 export const forever = new AbortController().signal;
 
 const opened: Etcd[] = [];

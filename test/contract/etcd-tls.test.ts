@@ -47,7 +47,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
 
   afterEach(closeClients);
 
-  it('a client can read, publish and follow the route, and take the lock', async () => {
+  it('a client can read, publish and watch the route, and take the lock', async () => {
     const etcd = connect(servers, secure);
     const routes = routesOf(etcd);
     const follow = new Follow(routes);
@@ -91,7 +91,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     await relay.close();
   });
 
-  it('a client gets a new token if etcd has forgotten the old token. Calls, watches and locks continue', async () => {
+  it('calls, watches and locks keep working after an etcd restart invalidates the auth token', async () => {
     const etcd = connect(servers, secure);
     const follow = new Follow(routesOf(etcd));
     const lock = new EtcdFailoverLock(etcd, '/master', new FakeLog(), 20_000);
@@ -113,7 +113,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     await follow.stop();
   });
 
-  it('if etcd has forgotten the token of a client, the client repeats its write with a new token, and the write happens only once', async () => {
+  it('a write that is retried with a new auth token is applied only once', async () => {
     const etcd = connect(servers, secure);
     const reading = await routesOf(etcd).read(forever);
     assert.ok(reading.kind === 'route');
@@ -123,7 +123,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     assert.equal(outcome.kind, 'published');
   });
 
-  it('a client continues to follow the route after its etcd role was revoked and granted again', async () => {
+  it('a client keeps watching the route after its etcd role was revoked and granted again', async () => {
     const etcd = connect(servers, secure);
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log, 100));

@@ -42,7 +42,7 @@ describe('access to the failover API', () => {
     hasCode(error, code) && text.test(error.message);
 
   describe('with a token', () => {
-    it('allows only callers that send the token, and tells other callers which option to set on which host', async () => {
+    it('rejects a missing or wrong token, and tells the caller how to fix it', async () => {
       const served = await start({ token });
       const good = client(served, { token });
       await good.pause(order, mandate, never);
@@ -50,7 +50,7 @@ describe('access to the failover API', () => {
       const calls = node.calls.length;
       const without = client(served, {});
       const wrong = client(served, { token: `${token}r` });
-      const needed = `this call needs a token: copy the file in api-token-file from ${hostname()} to 127.0.0.1`;
+      const needed = `this call needs a token: copy the file named by api-token-file from ${hostname()} to 127.0.0.1`;
       const differs = `127.0.0.1 and ${hostname()} need the same token`;
       for (const [api, text] of [
         [without, needed],
@@ -120,7 +120,7 @@ describe('access to the failover API', () => {
       assert.equal(node.calls.length, calls);
     });
 
-    it('if api-operators is *, allows all callers with a certificate of the CA, and no other callers', async () => {
+    it('if api-operators is *, any certificate signed by the CA is enough, but other callers are rejected', async () => {
       const served = await startTls(['*'], []);
       await (await signed(served, 'anybody')).unmigrate(undefined, 5_000, never);
       const { clientCert: cert, clientKey: key } = strangers;
@@ -180,7 +180,7 @@ describe('access to the failover API', () => {
       );
     });
 
-    it('uses new certificates when the files change, and running calls continue', async () => {
+    it('reloads changed certificate files without interrupting calls in progress', async () => {
       const files = { ca: join(folder, 'ca'), cert: join(folder, 'cert'), key: join(folder, 'key') };
       const put = async (from: Ca): Promise<void> => {
         await copyFile(from.ca, files.ca);
@@ -199,7 +199,7 @@ describe('access to the failover API', () => {
       node.hangs = true;
       const underWay = old.healthCheck(3_000, never);
       await eventually(() => node.asked > 0);
-      // The test writes an invalid key file, as during an unfinished update. The old certificates must stay in use.
+      // Simulate a half-written key file. The old certificates must stay in use.
       await writeFile(files.key, 'half');
       await eventually(() => log.of(events.certificatesError).length === 1);
       await client(served, { tls: await own() }).unmigrate(undefined, 5_000, never);

@@ -33,7 +33,7 @@ describe('limits for clients of the failover API', () => {
     return opened;
   }
 
-  /** Begins a call, and announces a message of `length` bytes. */
+  /** Starts a gRPC call, and sends only the length prefix of a message of `length` bytes. */
   function call(of: ClientHttp2Session, length: number): ClientHttp2Stream {
     const stream = of.request({
       ':method': 'POST',

@@ -17,7 +17,7 @@ describe('the failover API on a unix socket', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-socket-'));
   after(() => rmSync(folder, { recursive: true }));
 
-  it('only the user and the group of the server can connect, and the server creates the folder of the socket', async () => {
+  it('creates missing folders, and restricts the socket to its owner and group', async () => {
     const path = join(folder, 'run', 'pgcm', 'proxy.sock');
     const node = new FakeNode();
     const served = await serve(node, `unix:${path}`);
@@ -46,7 +46,7 @@ describe('the failover API on a unix socket', () => {
     await served.stop();
   });
 
-  it('replaces the socket of a dead program, but not a socket that is in use, and not a regular file', async () => {
+  it('replaces a stale socket, but leaves a live socket or a regular file alone', async () => {
     const stale = join(folder, 'stale.sock');
     spawnSync(process.execPath, [
       '-e',

@@ -22,10 +22,10 @@ describe('the failover API', () => {
   });
   after(() => served.stop());
 
-  // A mandate is a part of a request. It contains the id of the calling switchover, and the etcd revision of the lock
-  // that this switchover holds. An inspection is the answer to the call `inspect`: the state of the cluster manager,
-  // PostgreSQL and PgBouncer on one node.
-  it('transmits each call with its exact times in milliseconds, and with its mandate', async () => {
+  // A mandate is the request field that identifies the calling switchover: its id, and the etcd revision of its lock.
+  // An inspection is the response to `inspect()`: the state of the cluster manager, PostgreSQL and PgBouncer on one
+  // node.
+  it('transmits the arguments and the mandate of each call, with durations exact to the millisecond', async () => {
     const api = nodeApi(served.endpoint);
     try {
       assert.deepEqual(await api.healthCheck(2_000, never), await node.healthCheck());
@@ -99,7 +99,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('if one server handles calls for several members, a call reaches only the member that it names', async () => {
+  it('a server that acts for several members routes each call to the member named in the call', async () => {
     const names = ['pg01', 'Knoten ä'];
     const nodes = new Map(names.map((name) => [name, new FakeNode()]));
     const own = new FakeNode();
@@ -124,7 +124,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('a node that handles requests only for its own host refuses every call that names a member', async () => {
+  it('a server that acts only for its own host refuses every call that names a member', async () => {
     const api = nodeApi(served.endpoint);
     try {
       const call = api.on?.('pg01').checkpoint(mandate, 2_000, never);
@@ -164,7 +164,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('transmits the exact code of an error, and uses the gRPC status codes of pgsql-cluster-manager', async () => {
+  it('preserves error codes, and uses the same gRPC statuses as the older tool pgsql-cluster-manager', async () => {
     const api = nodeApi(served.endpoint);
     const raw = rawClient(served.port);
     try {
@@ -186,7 +186,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('the server answers and continues to run, whatever the text of an error contains', async () => {
+  it('the server survives an error message that is very long or is invalid Unicode', async () => {
     const api = nodeApi(served.endpoint);
     try {
       // The first text ends in the middle of a character. The second text has more bytes than characters.
@@ -202,7 +202,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('accepts times in whole seconds, and refuses a pause request without `expiry`', async () => {
+  it('accepts durations in whole seconds, and refuses a pause request without `expiry`', async () => {
     const raw = rawClient(served.port);
     const { response } = await raw('pause', { timeout: 1, expiry: 25 });
     assert.deepEqual(node.calls.at(-1), ['pause', { timeout: 1_000, expiry: 25_000 }, undefined]);
@@ -220,7 +220,7 @@ describe('the failover API', () => {
     assert.equal(node.calls.length, before, 'a pause without `expiry` must not reach the node');
   });
 
-  it('ends every pause after one hour at most, even a pause with `endless`', async () => {
+  it('caps every pause at one hour, even if the request sets `endless`', async () => {
     const raw = rawClient(served.port);
     for (const longest of [{ endless: true }, { expiry: 7_200 }]) {
       const { response } = await raw('pause', { timeout: 1, ...longest });
@@ -261,7 +261,7 @@ describe('the failover API', () => {
     api.close();
   });
 
-  it('a health check answers before the deadline of the caller, and says which part did not answer', async () => {
+  it('a health check returns before the gRPC deadline, and names the component that did not answer', async () => {
     const api = nodeApi(served.endpoint);
     node.hangs = true;
     try {
@@ -324,7 +324,7 @@ interface Stamped {
   readonly expires_at: { readonly seconds: string };
 }
 
-/** A client that uses only the .proto file, like the client of another project. */
+/** A client that uses only the .proto file, as a third-party client would. */
 function rawClient(
   port: number,
 ): (

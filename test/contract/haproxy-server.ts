@@ -33,7 +33,7 @@ export function haproxyServer(): HaproxyServer {
     start: async () => {
       const started = new ServerProcess(HAPROXY, ['-W', '-f', file]);
       server = started;
-      // Wait until HAProxy is ready. Before that, the SIGUSR2 of a reload would end HAProxy.
+      // Wait until HAProxy is ready. During startup, the reload signal (SIGUSR2) would kill it.
       await eventually(() => started.output.includes('Loading success'), {
         limit: 10_000,
         what: 'HAProxy is running',

@@ -72,7 +72,7 @@ describe('an output for a real HAProxy', () => {
   const leads = (port: number, wanted: string): Promise<void> =>
     eventually(async () => (await whereIs(port)) === wanted, {
       limit: 10_000,
-      what: `port ${port} leads to ${wanted}`,
+      what: `port ${port} forwards to ${wanted}`,
     });
   const put = (text: string): void => writeFileSync(template, text);
 
@@ -100,7 +100,7 @@ describe('an output for a real HAProxy', () => {
       reload: haproxy.reload,
       timeout: 10_000,
     });
-    // Start with a config file that names no PostgreSQL server, as after the installation of the package.
+    // Start with a config file that names no PostgreSQL server, like that of a freshly installed HAProxy.
     writeFileSync(
       haproxy.file,
       'defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n',
@@ -127,7 +127,7 @@ describe('an output for a real HAProxy', () => {
     await haproxy.stop();
   });
 
-  it('connects writers to the primary and readers to standbys, also after a switchover', async () => {
+  it('connects writers to the primary and readers to standbys, before and after a switchover', async () => {
     cluster('pg01');
     route(FIRST, 1n);
     await leads(ports.primary, FIRST);

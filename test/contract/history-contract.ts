@@ -6,8 +6,8 @@ import { reportOf } from '../fakes/history.js';
 const forever = new AbortController().signal;
 
 /**
- * Tests for each implementation of HistoryStore, which keeps the reports of past switchovers. `make` returns an empty
- * store.
+ * Tests for each implementation of HistoryStore, which keeps the reports of past switchovers. `make()` must return an
+ * empty store.
  */
 export function historyContract(make: () => Promise<HistoryStore>): void {
   it('has no reports at first', async () => {

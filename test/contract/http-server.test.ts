@@ -160,10 +160,7 @@ describe('the HTTP server of a daemon', () => {
     const began = performance.now();
     stop.abort();
     await running;
-    assert.ok(
-      performance.now() - began < 1_500,
-      `the server ended only after ${performance.now() - began} ms`,
-    );
+    assert.ok(performance.now() - began < 1_500, `the shutdown took ${performance.now() - began} ms`);
     await assert.rejects(ask('/primary'));
   });
 
@@ -256,7 +253,7 @@ describe('the HTTP server of a daemon', () => {
     assert.ok(!closed.has(sockets.at(-1) as Socket), 'the newest idle connection was closed');
   });
 
-  it('answers many requests at once', async () => {
+  it('answers many concurrent requests', async () => {
     const answers = await Promise.all(Array.from({ length: 100 }, () => ask('/primary')));
     assert.ok(answers.every(({ status }) => status === 200));
   });

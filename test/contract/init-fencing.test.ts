@@ -49,7 +49,7 @@ describe('the fencing agent of the playground', () => {
   }
 
   for (const action of ['off', 'reboot']) {
-    it(`${action} succeeds only when the power switch says that the host is off`, async () => {
+    it(`action=${action} succeeds only when the power switch says that the host is off`, async () => {
       answer = 'off';
       assert.equal((await run(`action=${action}`, 'port=pg02', 'nodename=pg02')).status, 0);
       assert.deepEqual(requests, ['off pg02']);
@@ -74,7 +74,7 @@ describe('the fencing agent of the playground', () => {
     assert.deepEqual(requests, ['off pg02']);
   });
 
-  it('the action status exits with 0 if the host is on, and with 2 if the host is off', async () => {
+  it('action=status exits with 0 if the host is on, and with 2 if the host is off', async () => {
     answer = 'on';
     assert.equal((await run('action=status', 'port=pg02')).status, 0);
     answer = 'off';

@@ -65,7 +65,7 @@ export class InitHost {
     return this.#output;
   }
 
-  /** The exit status of init, when it has ended. */
+  /** Resolves to the exit status of the init process. */
   get ended(): Promise<number | null> {
     return this.#ended;
   }
@@ -91,7 +91,7 @@ export class InitHost {
     return Number(this.read(`run/services/${service}/restarts`));
   }
 
-  /** Runs a command inside the namespaces, where processes have other pids. @returns what it prints */
+  /** Runs a command inside the namespaces, where processes have different pids than outside. @returns its stdout */
   inside(...argv: readonly string[]): string {
     const result = spawnSync(
       'nsenter',

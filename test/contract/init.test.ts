@@ -5,7 +5,7 @@ import { InitHost } from './init-host.js';
 
 export const onlyInFullRun = 'these tests only check the playground';
 
-/** docker/init.py starts the services on each host of the playground, and restarts them if they end. */
+/** docker/init.py starts the services on each host of the playground, and restarts them if they exit. */
 describe('docker/init.py as PID 1', () => {
   let host: InitHost;
   beforeEach(() => {
@@ -13,7 +13,10 @@ describe('docker/init.py as PID 1', () => {
   });
   afterEach(() => host.remove());
 
-  /** The TOML text of a service that runs `script`. In `script`, FOLDER means `host.folder`, SAY means `host.say`. */
+  /**
+   * The TOML text of a service that runs `script`. The script can use two placeholders: FOLDER is the test's temporary
+   * folder, and SAY is a command that sends sd_notify messages.
+   */
   function service(name: string, script: string, keys = ''): string {
     const text = script.replaceAll('FOLDER', host.folder).replaceAll('SAY', host.say);
     return `[${name}]\ncommand = ["/bin/sh", "-c", '''${text}''']\n${keys}\n`;
@@ -29,7 +32,7 @@ describe('docker/init.py as PID 1', () => {
     assert.equal(host.restarts('a'), 0);
   });
 
-  it('restarts a service that has ended, but waits for its restart-delay first', async () => {
+  it('waits for restart-delay before it restarts a service that has exited', async () => {
     host.start(service('a', 'date +%s%N >> FOLDER/starts; exit 3', 'restart-delay = 0.3'));
     await eventually(() => host.lines('starts').length >= 3);
     const [first = 0n, second = 0n] = host.lines('starts').map(BigInt);
@@ -43,7 +46,7 @@ describe('docker/init.py as PID 1', () => {
     await eventually(() => (host.output.match(/a cannot be started/g) ?? []).length >= 3);
   });
 
-  it('does not restart a service after an exit status in restart-prevented-by', async () => {
+  it('does not restart a service whose exit status is listed in restart-prevented-by', async () => {
     const keys = 'restart-prevented-by = [100]\nrestart-delay = 0.05';
     host.start(service('a', 'echo x >> FOLDER/starts; exit 100', keys));
     await eventually(() => host.ctl('status', 'a').text.startsWith('a down'));
@@ -66,7 +69,7 @@ describe('docker/init.py as PID 1', () => {
     assert.equal(host.restarts('healthy'), 0, host.output);
   });
 
-  it('kills a service with a watchdog if the service does not become ready in time', async () => {
+  it('kills a watchdog-enabled service that is not ready within start-timeout', async () => {
     const keys = 'notify = true\nwatchdog = 600\nstart-timeout = 0.3\nrestart-delay = 0.05';
     host.start(service('a', 'echo x >> FOLDER/starts; exec sleep 1000', keys));
     await eventually(() => host.lines('starts').length >= 2);
@@ -76,7 +79,7 @@ describe('docker/init.py as PID 1', () => {
     const script =
       'echo $WATCHDOG_USEC $NOTIFY_SOCKET > FOLDER/env; SAY barrier; touch FOLDER/passed; exec sleep 1000';
     host.start(service('a', script, 'notify = true\nwatchdog = 2.5'));
-    // BARRIER=1 succeeds when the receiver has closed the file descriptor that came with the message.
+    // `SAY barrier` sends BARRIER=1 with a file descriptor, and waits until init.py has closed that descriptor.
     await eventually(() => host.inside('ls', host.file('passed')) !== '');
     assert.equal(host.read('env'), `2500000 ${host.file('run/notify/a')}`);
   });
@@ -98,9 +101,9 @@ describe('docker/init.py as PID 1', () => {
     assert.deepEqual(host.lines('order'), ['early', 'late']);
   });
 
-  it('when a service ends, kills its process group and the programs in `companions`, but nothing else', async () => {
-    // Three processes still run after the service has ended: one in its process group, one in its own session like a
-    // daemon, and one whose program is in the key `companions`.
+  it('when a service exits, kills its process group and the programs in `companions`, but nothing else', async () => {
+    // Three processes outlive the service: one in its process group, one in its own session like a daemon, and one
+    // whose program is listed in `companions`.
     const script = `
       cp /bin/sleep FOLDER/companion
       sleep 1111 &
@@ -116,7 +119,7 @@ describe('docker/init.py as PID 1', () => {
     assert.match(host.inside('ps', '-eo', 'args'), /^sleep 2222/m);
   });
 
-  it('removes orphaned processes that have ended, so that no zombies are left', async () => {
+  it('reaps orphaned processes, so that no zombies are left', async () => {
     host.start(service('a', '(setsid -f sh -c "exit 0"); touch FOLDER/made; exec sleep 1000'));
     await eventually(() => host.inside('ls', host.file('made')) !== '');
     await eventually(() => !/Z/.test(host.inside('ps', '-eo', 'stat=')));
@@ -147,7 +150,7 @@ describe('docker/init.py as PID 1', () => {
     assert.equal(host.read('stop'), 'INT');
   });
 
-  it('ctl can stop, start and restart a service', async () => {
+  it('the `ctl` subcommand can stop, start and restart a service', async () => {
     host.start(service('a', 'exec sleep 1000') + service('b', 'exec sleep 1000'));
     await eventually(() => host.inside('ls', host.file('run/started')) !== '');
     const [a, b] = [host.pid('a'), host.pid('b')];

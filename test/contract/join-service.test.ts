@@ -27,7 +27,10 @@ import { parseToken, Tokens, type Token } from '../../src/setup/tokens.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-/** The join service answers `pgcm join` on a fixed port. So this test needs loopback addresses of its own. */
+/**
+ * The join service answers `pgcm join` on a fixed port. This test uses its own loopback addresses to avoid port
+ * conflicts.
+ */
 const [host, stranger] = ['127.78.0.1', '127.78.0.2'];
 
 describe('the join service, with a real etcd', () => {
@@ -198,7 +201,7 @@ describe('the join service, with a real etcd', () => {
     assert.deepEqual(received, []);
   });
 
-  it('removing an etcd member twice succeeds, because the answer to the first request may be lost', async () => {
+  it('removing an etcd member is idempotent, so it is safe to retry after a lost response', async () => {
     const members = new EtcdAdmin(admin);
     await members.addLearner('https://127.78.0.3:2380', forever);
     const added = (await members.members(forever)).find(({ isLearner }) => isLearner) ?? assert.fail();

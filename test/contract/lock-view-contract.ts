@@ -17,16 +17,16 @@ export interface LockSetup {
    * releases the lock.
    */
   readonly original: () => Promise<() => Promise<void>>;
-  /** Creates the lock of a holder that has died. */
+  /** Creates a stale lock, as if `holder` had died without releasing it. */
   readonly dead: (holder: LockHolder) => Promise<void>;
 }
 
 /**
  * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` returns a free lock.
  *
- * The lock allows only one switchover at a time. A switchover sends a mandate with each request: its own id, and the
- * revision of its lock. The switchovers of pgsql-cluster-manager are anonymous: they send no mandate, and their lock
- * names no holder.
+ * The lock allows only one switchover at a time. To prove that it holds the lock, a switchover sends a mandate with
+ * each request: the switchover id and the etcd revision of the lock. The switchovers of pgsql-cluster-manager are
+ * anonymous: they send no mandate, and their lock names no holder.
  */
 export function lockViewContract(make: () => Promise<LockSetup>): void {
   it('shows the holder only while the lock is held', async () => {
@@ -58,7 +58,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await next.release(forever);
   });
 
-  it('a request without a mandate is refused only while a switchover of pgcm holds the lock', async () => {
+  it('a request that belongs to no switchover is allowed unless a pgcm switchover holds the lock', async () => {
     const { lock, mandates, view, original } = await make();
     await mandates.verify(undefined, forever);
     const held = await lock.acquire(holder, forever);

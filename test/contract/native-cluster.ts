@@ -14,7 +14,7 @@ import { NativeMember, type LogLine, type Place } from './native-member.js';
 
 /**
  * A cluster whose PostgreSQL is run by real `pgcm supervise` processes, with a real etcd. The test process must run as
- * the user of PostgreSQL (see becomeServerUser). Each member has a loopback address of its own, like a host.
+ * the same OS user as PostgreSQL (see becomeServerUser). Each member has a loopback address of its own, like a host.
  */
 export class NativeCluster {
   readonly etcd: EtcdServers;
@@ -78,7 +78,7 @@ export class NativeCluster {
     return this.members.filter((one) => one.name !== name);
   }
 
-  /** Waits until a member accepts writes. @param not a member to ignore, for example the old primary */
+  /** Waits until a member accepts writes. To exclude a member, such as the old primary, pass it as `not`. */
   async primary(not?: NativeMember): Promise<NativeMember> {
     let found: NativeMember | undefined;
     await this.#waits('a member is the primary', async () => {
@@ -111,7 +111,7 @@ export class NativeCluster {
     return this.members.length === 1 || ((await this.record())?.entitled.size ?? 0) > 1;
   }
 
-  /** The record in etcd that says who may be promoted. Undefined if there is no record. */
+  /** Reads the entitlement record (who may be promoted) from etcd. Returns undefined if there is none. */
   async record(): Promise<Entitlement | undefined> {
     const text = await this.etcd.etcdctl(['get', keys.entitlement, '--print-value-only']);
     return text === '' ? undefined : entitlement.parse(Buffer.from(text.trim()), keys.entitlement);
@@ -167,7 +167,7 @@ function isTold({ event, level }: LogLine): boolean {
 }
 
 /**
- * Asks whether a member accepts writes. A new primary has `pgcm_barrier` in synchronous_standby_names, which blocks all
- * commits. pgcm removes this value only after it has recorded the promotion in etcd.
+ * Asks whether a member accepts writes. On a new primary, synchronous_standby_names names a nonexistent standby,
+ * `pgcm_barrier`, so all commits block. pgcm removes the name once it has recorded the promotion in etcd.
  */
 const WRITES = `SELECT NOT pg_is_in_recovery() AND current_setting('synchronous_standby_names') NOT LIKE '%pgcm_barrier%'`;

@@ -13,17 +13,20 @@ import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
 
 export const onlyInFullRun =
-  'these tests are slow, and unit tests already check what pgcm decides after such mistakes and accidents';
+  'these tests are slow, and unit tests already check how pgcm reacts to operator mistakes and accidents';
 
-/** Mount the disk while the test still runs as root. The mount disappears with the mount namespace of the test. */
+/**
+ * A small tmpfs for the full-disk test, mounted before this process drops root privileges. It needs no unmount, because
+ * the test has its own mount namespace.
+ */
 const smallDisk = mkdtempSync(join(tmpdir(), 'pgcm-disk-'));
 execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=300m,mode=1777', 'tmpfs', smallDisk]);
 becomeServerUser();
 
 /**
  * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and the fix.
- * It must leave the data directory unchanged until the mistake is corrected. A wrong clock cannot be tested here,
- * because all members share one machine: see test/unit/native-observer.test.ts.
+ * It must leave the data directory unchanged until the mistake is corrected. Clock skew cannot be tested here, because
+ * all members share one machine: see test/unit/native-observer.test.ts.
  */
 describe('mistakes and accidents on a native cluster', () => {
   let cluster: NativeCluster;
@@ -54,7 +57,7 @@ describe('mistakes and accidents on a native cluster', () => {
     mkdirSync(standby.data, { mode: 0o700 });
     const message = /Mount the disk of .*data. .* rm .*state\/data/;
     await complains(standby, message);
-    // The message must also come after another restart.
+    // The message must appear again after a restart.
     await standby.stop();
     await complains(standby, message);
     assert.match((await standby.pgcm('status')).stdout, message);
@@ -177,8 +180,8 @@ describe('mistakes and accidents on a native cluster', () => {
 });
 
 /**
- * The names, sizes and modification times of all files in this folder, except for the files of the postmaster. Empty if
- * the folder does not exist.
+ * The names, sizes and modification times of all files in this folder, except `postmaster.*`. Returns an empty string
+ * if the folder does not exist.
  */
 function filesIn(folder: string): string {
   if (!existsSync(folder)) return '';

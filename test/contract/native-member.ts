@@ -17,7 +17,7 @@ import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { serverFolder, serverIdentity } from './server-process.js';
 
-/** All members use the same ports, because each member has its own address. */
+/** All members can use the same ports, because each member has its own address. */
 const POSTGRES_PORT = 5432;
 const API_PORT = 8080;
 
@@ -27,7 +27,7 @@ export interface Place {
   readonly name: string;
   readonly address: string;
   readonly etcd: readonly string[];
-  /** More options of pgcm. They override the defaults of this class. */
+  /** Extra pgcm options. They override the defaults of this class. */
   readonly settings?: Readonly<Record<string, unknown>>;
 }
 
@@ -67,7 +67,7 @@ export class NativeMember {
     this.#writeConfig(etcd, settings);
   }
 
-  /** The folder that contains everything of this member. */
+  /** The folder that contains all of this member's files. */
   get folder(): string {
     return this.#folder.path;
   }
@@ -136,7 +136,7 @@ exec ${BINARIES}/postgres "$@"
     appendFileSync(this.configFile, `${line}\n`);
   }
 
-  /** Runs a command of pgcm on this host, and waits until the command has ended. */
+  /** Runs a pgcm command on this host, and waits for it to exit. */
   async pgcm(...args: readonly string[]): Promise<CommandResult> {
     const own = args[0] === 'create' ? ['--standby-password-file', join(this.folder, 'new-password')] : [];
     const child = spawnPgcm([...args, ...own, '--config-file', this.configFile], this.path);
@@ -148,7 +148,7 @@ exec ${BINARIES}/postgres "$@"
   }
 
   /**
-   * Creates and starts a PostgreSQL without pgcm. @param settings more lines for postgresql.conf
+   * Creates and starts a PostgreSQL instance that pgcm does not manage. @param settings extra lines for postgresql.conf
    */
   async startForeign(settings: string): Promise<void> {
     const { data, folder } = this;
@@ -169,18 +169,18 @@ exec ${BINARIES}/postgres "$@"
     this.#supervise = new Supervise(this.configFile, this.path);
   }
 
-  /** Ends `pgcm supervise`. PostgreSQL keeps running. */
+  /** Stops `pgcm supervise`. PostgreSQL keeps running. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     await this.#supervise?.end(signal);
   }
 
-  /** The log of all `pgcm supervise` processes that this member has had. */
+  /** This member's `pgcm supervise` log, including earlier runs. */
   get log(): readonly LogLine[] {
     const text = this.#earlier + (this.#supervise?.output ?? '');
     return text.split('\n').flatMap((line) => (line.startsWith('{') ? [JSON.parse(line) as LogLine] : []));
   }
 
-  /** Waits until a line of the log matches the pattern. @param since how many lines at the beginning are ignored */
+  /** Waits until a line of the log matches the pattern. @param since the number of log lines to skip */
   async logs(pattern: RegExp, since = 0): Promise<void> {
     const has = (): boolean =>
       this.log.slice(since).some(({ msg, error }) => pattern.test(`${msg ?? ''} ${error ?? ''}`));
@@ -239,7 +239,7 @@ exec ${BINARIES}/postgres "$@"
     }
   }
 
-  /** The role of the PostgreSQL of this member. Undefined if PostgreSQL does not answer. */
+  /** Whether this member is the primary or a standby. Returns undefined if PostgreSQL does not answer. */
   async role(): Promise<'primary' | 'standby' | undefined> {
     try {
       return (await this.ask('SELECT pg_is_in_recovery()')) === true ? 'standby' : 'primary';
@@ -254,22 +254,22 @@ exec ${BINARIES}/postgres "$@"
     return (await this.ask(sql).catch(() => false)) === true;
   }
 
-  /** Ends pgcm and PostgreSQL, like a power failure. */
+  /** Kills pgcm and PostgreSQL to simulate a power failure. */
   async crash(): Promise<void> {
     await this.stop('SIGKILL');
     this.killAll();
     await eventually(async () => (await this.processes()).length === 0);
   }
 
-  /** Ends everything, and deletes the data. */
+  /** Kills this member's processes, and deletes its files. */
   async remove(): Promise<void> {
     await this.crash();
     this.#folder.remove();
   }
 
   /**
-   * Kills `pgcm supervise` and the postmaster. The children of the postmaster then end by themselves. This function
-   * waits for nothing, so it also works while the test process exits.
+   * Kills `pgcm supervise` and the postmaster. The children of the postmaster then exit on their own. This function is
+   * synchronous, so it also works in the test process's exit handler.
    */
   killAll(): void {
     this.#supervise?.kill();
@@ -277,7 +277,7 @@ exec ${BINARIES}/postgres "$@"
     try {
       process.kill(this.postmaster, 'SIGKILL');
     } catch {
-      // The postmaster has already ended.
+      // The postmaster has already exited.
     }
   }
 }

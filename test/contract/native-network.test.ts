@@ -8,7 +8,7 @@ import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
 
-/** The test gives up root below, so it keeps a root shell to change the firewall of its own network namespace. */
+/** Start a root shell before dropping privileges. The test needs it to change the firewall in its network namespace. */
 const root = spawn('sh', [], { stdio: ['pipe', 'pipe', 'inherit'] });
 export const onlyInFullRun = 'the contract test `native` already checks promotions with real processes';
 
@@ -35,7 +35,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby takes over only when the primary also stops answering liveness checks through etcd', async () => {
+  it('the standby takes over only when the primary answers neither directly nor through etcd', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

@@ -15,7 +15,7 @@ describe('a native cluster after a power failure of all hosts', () => {
   });
   after(() => cluster.remove());
 
-  it('PostgreSQL starts as a standby without etcd, and a member becomes the primary when etcd is back', async () => {
+  it('starts all members as standbys while etcd is down, and promotes one when etcd is back', async () => {
     const writer = await Writer.start(cluster.member('pg01'), () => cluster.members);
     await writer.writes();
     await writer.stop();

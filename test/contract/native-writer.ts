@@ -55,7 +55,7 @@ export class Writer {
     });
   }
 
-  /** Ends the client, and checks that every acknowledged row is on this member. */
+  /** Stops the client, and checks that the given primary has every acknowledged row. */
   async lostNothing(primary: NativeMember): Promise<void> {
     await this.stop();
     const found = new Set((await primary.ask('SELECT array_agg(n) FROM written')) as readonly number[]);

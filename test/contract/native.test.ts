@@ -110,7 +110,7 @@ describe('a native cluster', () => {
     await client.lostNothing(target);
   });
 
-  it('PostgreSQL continues while supervise restarts', async () => {
+  it('PostgreSQL keeps running while pgcm supervise restarts', async () => {
     const primary = await cluster.primary();
     const before = cluster.members.map(({ postmaster }) => postmaster);
     const client = await startWriter(primary);
@@ -153,7 +153,7 @@ describe('a native cluster', () => {
     await cluster.isComplete();
   });
 
-  it('if etcd loses the record of who may be promoted, promotions wait for pgcm adopt', async () => {
+  it('if etcd loses the entitlement record, no member is promoted until `pgcm adopt` is run', async () => {
     const old = await cluster.primary();
     const client = await startWriter(old);
     await client.writes();

@@ -13,8 +13,8 @@ const run = async (program: string, ...args: readonly string[]): Promise<string>
   (await promisify(execFile)(program, args, { timeout: 60_000 })).stdout;
 
 /**
- * Runs a command as the user pgcm, like `supervise`. Unlike `supervise`, the command cannot read the files of
- * PostgreSQL.
+ * Runs a command as the system user of `pgcm supervise`, but without that service's capability to read PostgreSQL's
+ * files.
  */
 const asPgcm = (...command: readonly string[]): Promise<string> =>
   run('setpriv', ...['--reuid=pgcm', '--regid=pgcm', '--init-groups', '--inh-caps=-all'], '--', ...command);
@@ -74,8 +74,8 @@ before(async () => {
   await run('cibadmin', '--create', '--scope', 'resources', '--xml-text', resource);
   await run('sh', '-ec', documented());
 });
-// Kill the servers. After a normal stop request, Pacemaker would wait for a resource that cannot be stopped. The
-// daemons that pacemakerd has started end together with the test environment.
+// Use SIGKILL, because a clean shutdown of Pacemaker would hang on a resource that cannot be stopped. pacemakerd's
+// child daemons are killed when the test environment is torn down.
 after(() => servers.forEach((server) => server.kill('SIGKILL')));
 
 it('the Pacemaker ACL role from docs/security.md has the documented rights, and cannot create resources', async () => {
@@ -89,7 +89,7 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await eventually(async () => /Promoted: \[/.test(await run('crm_mon', '-1')), { limit: 60_000 });
   await run('crm_resource', '--fail', '--resource', 'pgsql', '--node', node);
   await eventually(failures, { limit: 60_000 });
-  // The command reports success even if it was not allowed to clean up. So check that the failure is gone.
+  // crm_resource reports success even if it was not allowed to clean up. So check that the failure is gone.
   await asPgcm('crm_resource', '--cleanup', '--resource', 'msPostgresql', '--node', node);
   await eventually(async () => !(await failures()), { limit: 30_000 });
 

@@ -17,7 +17,7 @@ interface Status {
   readonly replication?: readonly { readonly state: string }[];
 }
 
-/** A real cluster of Patroni: three members with asynchronous replication, each with a loopback address of its own. */
+/** A real Patroni cluster: three members with asynchronous replication, each with a loopback address of its own. */
 export class PatroniServers {
   readonly members: readonly Member[];
   readonly #etcd: EtcdServers;
@@ -83,13 +83,13 @@ export class PatroniServers {
   async isComplete(): Promise<boolean> {
     const statuses = await Promise.all(
       this.members.map(async ({ url, process }) => {
-        if (!process.running) throw new Error(`Patroni at ${url} has ended`);
+        if (!process.running) throw new Error(`Patroni at ${url} has exited`);
         const answer = await fetch(`${url}/primary`, { signal: AbortSignal.timeout(5_000) }).catch(
           () => undefined,
         );
         if (answer === undefined) return undefined;
         const { state, replication = [] } = (await answer.json()) as Status;
-        // A standby may stream already while its Patroni still says `starting`.
+        // A standby can already be streaming while its Patroni still says `starting`.
         if (state !== 'running') return undefined;
         return answer.ok ? replication.filter((sender) => sender.state === 'streaming').length : 0;
       }),
@@ -110,7 +110,7 @@ export class PatroniServers {
   }
 
   async stop(): Promise<void> {
-    // Each Patroni stops its PostgreSQL before it ends.
+    // Each Patroni stops its PostgreSQL before it exits.
     await Promise.all(this.members.map(({ process }) => process.end('SIGTERM', 60_000)));
     await this.#etcd.stop();
     this.#folder.remove();

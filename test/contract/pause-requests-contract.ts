@@ -20,16 +20,16 @@ const release: PauseRequest = { ...pause, phase: 'release', release: 42n };
 export interface PauseRequestsSetup {
   readonly requests: PauseRequests;
   readonly acquire: () => Promise<HeldLock>;
-  /** Ends the lock, although its holder has not released it. */
+  /** Takes the lock away from its holder. */
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 
 /**
  * Tests for each implementation of PauseRequests, through which a switchover asks all proxies to pause their clients.
- * At first, there is no request, and nobody holds the failover lock.
+ * `make` must return a fresh setup: no request is stored, and the failover lock is free.
  */
 export function pauseRequestsContract(make: () => Promise<PauseRequestsSetup>): void {
-  it('has no request at first. `clear` then does nothing', async () => {
+  it('starts empty, with no request to read or clear', async () => {
     const { requests, acquire } = await make();
     assert.equal(await requests.read(forever), undefined);
     const held = await acquire();

@@ -49,7 +49,7 @@ describe("PgBouncer's console", () => {
     await postgres.stop();
   });
 
-  it('moves a client to another host without ending its connection', async () => {
+  it('moves a client to another host without disconnecting it', async () => {
     const client = await server.connect('app');
     const where = async (): Promise<unknown> =>
       (await client.query<{ host: string }>('SELECT host(inet_server_addr()) AS host')).rows[0]?.host;
@@ -130,11 +130,11 @@ describe("PgBouncer's console", () => {
     }
     await writer.query('COMMIT');
     await writer.end();
-    // PgBouncer may notice a closed connection only after a moment.
+    // PgBouncer can take a moment to notice a closed connection.
     await eventually(async () => (await consoleConnections()) === 1);
   });
 
-  it('pgcm closes connections on which a frozen PgBouncer did not answer', async () => {
+  it('pgcm closes connections that time out because PgBouncer is frozen', async () => {
     const impatient = as({ timeout: 50 });
     server.signal('SIGSTOP');
     await rejectsWith(impatient.databases(soon()), 'timed-out', /SHOW DATABASES.*: no answer within 50ms/);
@@ -178,7 +178,7 @@ describe("PgBouncer's console", () => {
     await client.end();
   });
 
-  it('pauses only the named databases, even if a name needs quotes, and clients of other databases continue', async () => {
+  it('pauses only the named databases, and quotes their names where needed', async () => {
     const other = `Other-2 = host=127.0.0.1 port=${postgres.port} dbname=postgres pool_mode=session`;
     server.writeDatabases(`${app('127.0.0.1')}\n${other}`);
     await bouncer.reload(soon());

@@ -7,7 +7,7 @@ import { freePort, serverFolder, serverIdentity, ServerProcess } from './server-
 
 export interface PgBouncerServer {
   readonly port: number;
-  /** The folder of its unix socket, its ini file and its log. */
+  /** The folder that contains PgBouncer's Unix socket, ini file and log. */
   readonly folder: string;
   readonly iniFile: string;
   readonly socket: string;
@@ -18,13 +18,13 @@ export interface PgBouncerServer {
   readonly running: boolean;
   /** Writes the ini file with these databases. PgBouncer uses them only after a RELOAD. */
   writeDatabases(databases: string): void;
-  /** Connects a client over TCP. The caller must end the connection. */
+  /** Connects a client over TCP. The caller must close the connection. */
   connect(database: string): Promise<Client>;
   /** Runs a command on the admin console directly, without pgcm's code. Returns the rows. */
   console(command: string): Promise<Record<string, unknown>[]>;
   log(): string;
   signal(name: NodeJS.Signals): void;
-  /** Sends SIGKILL, and waits until PgBouncer has ended. */
+  /** Sends SIGKILL, and waits until PgBouncer has exited. */
   kill(): Promise<void>;
   /** Starts PgBouncer again, with its current files. */
   start(): Promise<void>;
@@ -37,7 +37,7 @@ export interface PgBouncerServerOptions {
   readonly databases: string;
   /** More lines below [pgbouncer]. */
   readonly settings?: string;
-  /** The time limit for each console command of `bouncer`. */
+  /** The timeout for each console command of `bouncer`. */
   readonly timeout?: number;
   readonly user?: string;
   readonly password?: string;
@@ -98,7 +98,7 @@ ${options.settings ?? ''}
     server = started;
     await eventually(async () => {
       if (!started.running)
-        throw new Error(`PgBouncer ended before it accepted connections. Its output:\n${started.output}`);
+        throw new Error(`PgBouncer exited before it accepted connections. Its output:\n${started.output}`);
       return console('SHOW VERSION').then(
         () => true,
         () => false,
@@ -106,7 +106,8 @@ ${options.settings ?? ''}
     });
   };
   const stop = async (): Promise<void> => {
-    // PgBouncer 1.22 ends immediately after SIGTERM. Newer versions first wait until every client has disconnected.
+    // Up to version 1.22, PgBouncer exits immediately on SIGTERM. Newer versions first wait until every client has
+    // disconnected.
     await server?.end('SIGTERM');
     folder.remove();
   };
@@ -143,7 +144,7 @@ ${options.settings ?? ''}
   };
 }
 
-/** Gives a file to the user that runs the servers, and sets the mode of the file. */
+/** Changes the file's owner to the user that runs the test servers, and sets the file mode. */
 export function giveToServer(path: string, mode: number): void {
   const identity = serverIdentity();
   if (identity !== undefined) chownSync(path, identity.uid, identity.gid);

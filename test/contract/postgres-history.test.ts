@@ -9,7 +9,8 @@ import { readLocalHistory, readPrimaryHistory } from '../../src/postgres/server/
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-export const onlyInFullRun = 'the contract test `server-compare` already finds diverged members';
+export const onlyInFullRun =
+  'the contract test `server-compare` already covers the detection of diverged members';
 
 const never = new AbortController().signal;
 const timeout = 10_000;
@@ -96,7 +97,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     assert.equal((await control(old)).state, 'in production');
   });
 
-  it('a role needs EXECUTE on pgcm.timeline_history(). Without this right, the error names the function', async () => {
+  it('a role that lacks EXECUTE on pgcm.timeline_history() gets an error that names the function', async () => {
     const [old, standby] = await pair();
     await sql(old, 'CREATE ROLE plain LOGIN');
     await sql(old, 'CREATE ROLE pgcm LOGIN');
@@ -111,7 +112,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     );
   });
 
-  it('the history of a primary on timeline 1 is empty. The history is never read from a standby', async () => {
+  it('reading the timeline history returns an empty list on timeline 1, and fails on a standby', async () => {
     const [primary, standby] = await pair();
     const { history, timeline } = await readPrimaryHistory(options(primary), never);
     assert.deepEqual([timeline, history], [1, []]);

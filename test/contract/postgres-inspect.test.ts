@@ -54,7 +54,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
            GRANT pg_checkpoint TO checkpoints;
          END IF;
        END $$`,
-      // The role `pgcm` gets the other rights from docs/manual.md. The roles `plain` and `app` can only log in.
+      // The role `pgcm` gets the other privileges that docs/manual.md lists. The roles `plain` and `app` can only log
+      // in.
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',
       'CREATE ROLE app LOGIN',
@@ -107,7 +108,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       application_name: 'till',
       ssl: false,
     });
-    // The server ends some of these connections. Ignore the errors that this causes.
+    // The tests terminate some of these connections. Ignore the errors that this causes.
     one.on('error', () => undefined);
     await one.connect();
     clients.push(one);
@@ -145,7 +146,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     }
   });
 
-  it('if the role may not read the replication status of a standby, the error names the missing right', async () => {
+  it('names the missing privilege if the role cannot read the replication status of a standby', async () => {
     const plain = connect(standby, 'plain');
     try {
       await assert.rejects(
@@ -179,7 +180,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     for (let i = 0; i < 3; i += 1) assert.equal((await sender()).stale, undefined);
   });
 
-  it('a frozen standby is recognised immediately, and counts as frozen until it continues', async () => {
+  it('detects a frozen standby at once, and notices when it resumes', async () => {
     const receiver = await receiverPid();
     process.kill(receiver, 'SIGSTOP');
     try {
@@ -200,7 +201,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     }
   }
 
-  it('lists open transactions of clients, the oldest first, but no transactions of pgcm and no idle sessions', async () => {
+  it('lists open client transactions, oldest first, ignoring idle sessions and pgcm itself', async () => {
     await client();
     await postgres.state(never);
     const first = await openTransaction(`SELECT '${'x'.repeat(500)}'`);
@@ -219,7 +220,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     );
   });
 
-  it('ends only transactions that have been open for longer than the limit, and returns a list of them', async () => {
+  it('terminates only transactions older than the given age, and lists them', async () => {
     const old = await openTransaction('SELECT 1');
     await new Promise((resolve) => setTimeout(resolve, 600));
     const young = await openTransaction('SELECT 2');
@@ -237,7 +238,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     assert.deepEqual(await postgres.terminate(3_600_000, never), []);
   });
 
-  it('if a transaction of a superuser cannot be ended, the error names the transaction and the missing right', async () => {
+  it('names the PID and the missing privilege if it cannot terminate a superuser session', async () => {
     const superusers = await openTransaction('SELECT 1', 'postgres');
     await assert.rejects(
       postgres.terminate(0, never),
@@ -294,7 +295,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     assert.equal(await postgres.dataDirectory(never), primary.data);
   });
 
-  it('if the role lacks a right, the error names this right', async () => {
+  it('says which privilege the role lacks', async () => {
     const plain = connect(primary, 'plain');
     const denied = (right: RegExp) => (e: unknown) => hasCode(e, 'refused') && right.test(e.message);
     assert.equal((await plain.probe(never)).takesWrites, true);

@@ -99,7 +99,7 @@ describe('logging in to a PostgreSQL that asks for the password in clear text', 
   });
 });
 
-/** Messages of a server: it asks for the password in clear text, asks for the MD5 hash, or refuses TLS. */
+/** Raw server messages of the PostgreSQL wire protocol. */
 const asksClearText = Buffer.from([0x52, 0, 0, 0, 8, 0, 0, 0, 3]);
 const asksMd5 = Buffer.from([0x52, 0, 0, 0, 12, 0, 0, 0, 5, 1, 2, 3, 4]);
 const hasNoTls = Buffer.from('N');
@@ -107,7 +107,7 @@ const hasNoTls = Buffer.from('N');
 describe('a server that pretends to be PostgreSQL', () => {
   let server: Server;
   let port: number;
-  /** The answers of this server to the first message, the second message, and so on. */
+  /** The replies that this server sends, one for each message from the client. */
   let answers: readonly Buffer[];
   let got = '';
 

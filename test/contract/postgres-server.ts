@@ -16,17 +16,17 @@ export interface PostgresServer {
   /** Connects as the superuser `postgres`. The caller must end the connection. */
   connect(database?: string): Promise<Client>;
   signal(name: NodeJS.Signals): void;
-  /** Ends the server with SIGINT (a fast stop) or SIGQUIT (like a crash). Keeps its data. */
+  /** Stops the server with SIGINT (fast shutdown) or SIGQUIT (like a crash). Keeps its data. */
   end(name: 'SIGINT' | 'SIGQUIT'): Promise<void>;
   /** Promotes a standby, and waits until it is a primary. */
   promote(): Promise<void>;
-  /** Ends the server immediately (SIGQUIT), and removes its data. */
+  /** Stops the server immediately (SIGQUIT), and removes its data. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts PostgreSQL in a temporary folder, on a free port. With two loopback addresses, one server looks like two
- * hosts to a client. Everybody can connect as any user.
+ * Starts PostgreSQL in a temporary folder, on a free port. It uses `trust` authentication. To make one server look like
+ * two hosts, pass two loopback addresses in `addresses`.
  */
 export async function startPostgres({
   addresses = ['127.0.0.1'],
@@ -72,7 +72,7 @@ export async function startPostgres({
   try {
     await eventually(async () => {
       if (!server.running)
-        throw new Error(`PostgreSQL ended before it accepted connections. Its output:\n${server.output}`);
+        throw new Error(`PostgreSQL exited before it accepted connections. Its output:\n${server.output}`);
       return connect().then(
         (client) => client.end().then(() => true),
         () => false,

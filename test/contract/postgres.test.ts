@@ -51,7 +51,7 @@ describe('the local PostgreSQL of a node', () => {
     }
   });
 
-  it('uses one connection for all queries, and a new connection after the server has ended the first connection', async () => {
+  it('reuses one connection, and reconnects if the server closes it', async () => {
     const client = await server.connect();
     const connections = async (): Promise<unknown> =>
       (await client.query("SELECT pid FROM pg_stat_activity WHERE application_name = 'pgcm'")).rows;

@@ -21,7 +21,7 @@ export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): 
     assert.equal(await registry.forget('app01', forever), false);
   });
 
-  it('lists a proxy with its latest state while it runs, and remembers it until forget() is called', async () => {
+  it('lists the latest state of running proxies, and remembers stopped ones until forget()', async () => {
     const { registry, registrationOf } = await make();
     const ids = async (): Promise<readonly string[]> =>
       (await registry.list(forever)).proxies.map(({ id }) => id);

@@ -93,7 +93,7 @@ describe('the proxy with a real PgBouncer', () => {
     );
   });
 
-  it('keeps the owner and the mode of pgbouncer.ini, and escapes no characters from the template', async () => {
+  it('keeps the owner and the mode of pgbouncer.ini, and copies special characters verbatim', async () => {
     const secret = `password='a&b<c>"d'`;
     writeTemplate(`app = host={{.Host}} port=${postgres.port} dbname=postgres user=postgres ${secret}`);
     chmodSync(server.iniFile, 0o600);
@@ -136,7 +136,7 @@ describe('the proxy with a real PgBouncer', () => {
     assert.equal(log.of(events.pgbouncerError).length, 1);
   });
 
-  it('does not reload a PgBouncer that has restarted, because this PgBouncer has just read the file', async () => {
+  it('sends no RELOAD after a restart of PgBouncer, which has just read pgbouncer.ini anyway', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);
@@ -148,7 +148,7 @@ describe('the proxy with a real PgBouncer', () => {
     assert.equal(reloads(), told);
   });
 
-  it('changes pgbouncer.ini while PgBouncer is frozen, and verifies the route when PgBouncer continues', async () => {
+  it('changes pgbouncer.ini while PgBouncer is frozen, and verifies the route once PgBouncer responds again', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);

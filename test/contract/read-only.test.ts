@@ -86,7 +86,7 @@ describe('a read-only database of a real PgBouncer', () => {
     await Promise.all(clients.map((client) => client.end()));
   });
 
-  it('stays available during a switchover, while databases for the primary are paused', async () => {
+  it('stays available while a switchover pauses the read-write databases', async () => {
     const [writer, reader] = await Promise.all([server.connect('app'), server.connect('app_ro')]);
     assert.equal(await whereIs(writer), PRIMARY);
     assert.deepEqual(config.follows, ['app']);
@@ -96,7 +96,7 @@ describe('a read-only database of a real PgBouncer', () => {
     for (let n = 0; n < 20; n += 1) assert.notEqual(await whereIs(reader), PRIMARY);
     await stays(() => !answered, 100);
     // The new primary's address is published first, while the member list still shows this host as a standby. The proxy
-    // must already remove the host from app_ro.
+    // must remove the host from app_ro without waiting for the new list.
     routes.put(SECOND);
     await applied(SECOND);
     assert.equal(entry(), THIRD);
@@ -110,7 +110,7 @@ describe('a read-only database of a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('points only to standbys that are up. If a standby goes down or comes back, open transactions continue', async () => {
+  it('stops using a standby that is marked as down, without interrupting open transactions', async () => {
     const [writer, reader] = await Promise.all([server.connect('app'), server.connect('app_ro')]);
     await writer.query('BEGIN');
     await reader.query('BEGIN');
@@ -127,7 +127,7 @@ describe('a read-only database of a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('is removed if no standby is healthy. With the fallback "primary", it points to the primary instead, and can be paused', async () => {
+  it('is removed when no standby is healthy, or falls back to the primary if so configured', async () => {
     views.topology = cluster('pg01', 'pg02', 'pg03');
     await eventually(() => entry() === undefined);
     await eventually(

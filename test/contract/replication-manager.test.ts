@@ -132,7 +132,7 @@ describe('the replication manager with real servers', () => {
     const receiver = await standby('pg02');
     await entitles('pg02');
     t.diagnostic(
-      `the standby was entitled after ${Math.round(performance.now() - came)} ms, including its start`,
+      `the standby was entitled after ${Math.round(performance.now() - came)} ms, including its startup time`,
     );
     await client.query('INSERT INTO t VALUES (1)');
     const went = performance.now();
@@ -147,9 +147,9 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(log.of(events.entitlementError), []);
   });
 
-  it('replaces a lost standby with another standby, and each entitled standby has all acknowledged commits', async (t) => {
-    // Now an idle standby reports its position only once a minute. The manager sets the barrier while it replaces a
-    // standby, and must not wait that long to remove the barrier.
+  it('replaces a lost standby without ever entitling one that lacks an acknowledged commit', async (t) => {
+    // Make idle standbys report their WAL position only once a minute. The manager sets the barrier while it replaces a
+    // standby, and must lift it without waiting for the next periodic report.
     await client.query(`ALTER SYSTEM SET wal_receiver_status_interval = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -211,7 +211,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(watch.broken, []);
   });
 
-  it('entitles a standby only after the checkpointer has read synchronous_standby_names, because commits do not wait for the standby before that', async () => {
+  it('waits for the checkpointer to reload synchronous_standby_names before it entitles a standby', async () => {
     const { rows } = await client.query<{ pid: number }>(
       `SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'`,
     );
@@ -222,7 +222,8 @@ describe('the replication manager with real servers', () => {
     manage();
     await standby('pg02');
     await eventually(async () => (await names())?.includes('"pg02"') === true);
-    // pg_stat_replication already shows pg02 as synchronous. But commits do not wait for pg02 yet.
+    // pg_stat_replication already shows pg02 as synchronous. But commits do not wait for pg02 until the checkpointer
+    // has reloaded the setting.
     await eventually(async () => {
       const { rows: states } = await client.query<{ sync_state: string }>(
         'SELECT sync_state FROM pg_stat_replication',
@@ -235,7 +236,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('removes no standby from the record when the postmaster is killed, although a surviving backend sees no walsenders', async () => {
+  it('keeps a standby entitled if its walsender exits because the postmaster was killed', async () => {
     await confirm();
     manage();
     await standby('pg02');
@@ -255,7 +256,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(await record(), before);
   });
 
-  it('ends the connection to a frozen standby, so that commits continue long before wal_sender_timeout', async (t) => {
+  it('terminates the walsender of a frozen standby, so that commits continue long before wal_sender_timeout', async (t) => {
     await client.query(`ALTER SYSTEM SET wal_sender_timeout = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -290,7 +291,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('removes the barrier that an interrupted promotion has left, but first updates the record in etcd', async () => {
+  it('updates the record before it removes a barrier left behind by an interrupted promotion', async () => {
     await setNames(client, 'FIRST 1000 (pgcm_barrier)');
     await confirm();
     manage();
@@ -298,7 +299,7 @@ describe('the replication manager with real servers', () => {
     assert.equal((await record()).counter, 2);
   });
 
-  it('needs only the rights from docs/manual.md, and no superuser rights', async () => {
+  it('works as a non-superuser with the privileges listed in docs/manual.md', async () => {
     await client.query(`CREATE ROLE pgcm_replication LOGIN IN ROLE pg_monitor, pg_signal_backend;
       GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pgcm_replication;
       GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pgcm_replication`);
@@ -311,7 +312,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(log.of(events.entitlementError), []);
   });
 
-  it('terminates another session that keeps the advisory lock for synchronous_standby_names', async () => {
+  it('terminates another session that holds the advisory lock for synchronous_standby_names', async () => {
     const predecessor = await primary.connect();
     cleanups.push(() => predecessor.end());
     await predecessor.query('SELECT pg_advisory_lock(1885823853)');
@@ -322,7 +323,7 @@ describe('the replication manager with real servers', () => {
     await assert.rejects(predecessor.query('SELECT 1'));
   });
 
-  it('if a standby is lost while etcd is down, synchronous_standby_names stays the same, and commits wait until etcd is back', async () => {
+  it('keeps a lost standby in synchronous_standby_names while etcd is down, so commits wait', async () => {
     await confirm();
     manage();
     const receiver = await standby('pg02');
@@ -359,7 +360,7 @@ describe('the replication manager with real servers', () => {
     assert.equal((await record()).counter, 1);
   });
 
-  it('entitles no standby that has an unknown name, or uses the slot of another standby', async () => {
+  it('refuses to entitle a standby with an unknown name or with the replication slot of another standby', async () => {
     await confirm();
     manage();
     await standby('stranger');

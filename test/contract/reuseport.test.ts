@@ -77,7 +77,7 @@ pool_mode = transaction
     processes.push(server);
     await eventually(() => {
       if (!server.running)
-        throw new Error(`PgBouncer ended before it accepted connections. Its output:\n${server.output}`);
+        throw new Error(`PgBouncer exited before it accepted connections. Its output:\n${server.output}`);
       return existsSync(join(folder, `.s.PGSQL.${port}`));
     });
   }
@@ -93,7 +93,7 @@ pool_mode = transaction
   const whereIs = async (client: Client): Promise<unknown> =>
     (await client.query<{ host: string }>('SELECT host(inet_server_addr()) AS host')).rows[0]?.host;
 
-  it('are both connected to the primary, paused and resumed', async () => {
+  it('both pause, switch to the new primary and resume', async () => {
     const log = new FakeLog();
     const routes = new FakeRoutes();
     const bouncers = folders.map(
@@ -119,7 +119,7 @@ pool_mode = transaction
     try {
       routes.put(FIRST);
       await applied(FIRST);
-      // The kernel distributes the connections. So open connections until both processes have clients.
+      // The kernel decides which PgBouncer gets a connection, so keep connecting until both have clients.
       const served = async (): Promise<boolean> => {
         const counts = await Promise.all(bouncers.map(clientsOf));
         return counts.every((count) => count > 0);

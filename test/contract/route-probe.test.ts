@@ -90,7 +90,7 @@ describe('the probe of the primary', () => {
     ['the role in the database', 'ROLE postgres IN DATABASE postgres', 'database user'],
     ['the database', 'DATABASE postgres', 'database'],
   ] as const) {
-    it(`if a setting of ${whose} makes the probe read-only, the primary does not count as lost`, async () => {
+    it(`does not treat the primary as lost if default_transaction_read_only is set for ${whose}`, async () => {
       const client = await primary.connect();
       const { port } = primary;
       const probe = new PostgresRouteProbe({
@@ -188,7 +188,7 @@ describe('the probe of the primary', () => {
     });
   }
 
-  it('keeps its connection, notices immediately when the connection ends, and then opens a new connection', async () => {
+  it('reuses one connection, notices at once when it drops, and reconnects', async () => {
     const server = await startPostgres();
     const { port } = server;
     const probe = new PostgresRouteProbe({
@@ -225,7 +225,7 @@ describe('the probe of the primary', () => {
     await server.stop();
   });
 
-  it('replaces a dead connection within the time limit of one query', async () => {
+  it('replaces a dead connection before the current probe times out', async () => {
     const relay = await Relay.to(primary.port);
     const { port } = relay;
     const probe = new PostgresRouteProbe({
@@ -278,7 +278,7 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('if its login is refused, the probe reports why, but the server still counts as accepting clients', async () => {
+  it('reports why its login was refused, but still treats the server as accepting clients', async () => {
     const client = await primary.connect();
     await client.query('CREATE ROLE locked NOLOGIN');
     await client.end();
@@ -292,7 +292,7 @@ describe('the probe of the primary', () => {
     assert.deepEqual(await probe.find(address, soon()), { kind: 'accepts', trouble });
   });
 
-  it('if nothing listens, the error names the address and the port. A frozen server causes a timeout', async () => {
+  it('names the address and port if nothing is listening, and times out on a frozen server', async () => {
     await assert.rejects(
       probeOf({ port: 1 }).takesWrites(address, soon()),
       (error) => hasCode(error, 'unavailable') && /127\.0\.0\.1, port 1, as postgres/.test(error.message),

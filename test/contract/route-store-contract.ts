@@ -20,7 +20,7 @@ export function routeStoreContract(
     assert.deepEqual(await routes.read(forever), { kind: 'missing', revision: 0n });
   });
 
-  it('replaces a route only if the writer knows its revision', async () => {
+  it('replaces a route only if the caller passes the current revision', async () => {
     const { routes } = await make();
     const one = await routes.publish(first, 0n, forever);
     assert.ok(one.kind === 'published');

@@ -32,7 +32,7 @@ describe('whether a standby can stream from the primary', () => {
     assert.match(comparison.why, why);
   };
 
-  it('a former primary can stream from the new primary, if the new primary has all WAL of the former primary', async () => {
+  it('a former primary can stream if all of its WAL reached the new primary', async () => {
     assert.deepEqual(await compare(next.options, old.upstream, never), { kind: 'fits' });
     await old.end('SIGQUIT');
     assert.equal((await compare(next.options, old.upstream, never)).kind, 'unknown');
@@ -67,7 +67,7 @@ describe('whether a standby can stream from the primary', () => {
     await old.ask('INSERT INTO t SELECT -1 FROM generate_series(1, 100)');
     await old.end('SIGINT');
     await startAsStandbyOf(next, old);
-    differs(await compare(old.options, next.upstream, never), /another timeline 3 than pg02/);
+    differs(await compare(old.options, next.upstream, never), /timeline 3 is not the same here as on pg02/);
     await old.end('SIGINT');
     await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
     assert.equal(await unfinishedWork(old.options), 'refused rewind', 'the member must need a base backup');

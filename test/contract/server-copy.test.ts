@@ -47,7 +47,7 @@ describe('copying the data of the primary', () => {
   const copyData = (signal = never, onProgress: (progress: CopyProgress) => void = () => undefined) =>
     copy(member.options, primary.upstream, onProgress, signal);
 
-  /** Returns options for the member in which this shell script replaces pg_basebackup. */
+  /** Returns the member's options, with pg_basebackup replaced by the given shell script. */
   const withBackupProgram = (script: string): Member['options'] => {
     const binDir = join(member.folder, 'programs');
     mkdirSync(binDir);
@@ -76,7 +76,7 @@ describe('copying the data of the primary', () => {
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
   });
 
-  it('the old data stays until the copy is complete. The member keeps its own configuration afterwards', async () => {
+  it('keeps the old data until the copy is complete, and preserves the local configuration', async () => {
     await copyData();
     member.configure('work_mem = 5MB');
     const file = join(member.options.dataDirectory, 'from-before');
@@ -99,7 +99,7 @@ describe('copying the data of the primary', () => {
   });
 
   it('a copy that pg_basebackup did not finish is removed', async () => {
-    // At this speed, the copy takes many seconds, so it cannot end before it is killed.
+    // At this speed, the copy takes many seconds, so it cannot finish before it is killed.
     const isSlow = `exec ${join(BINARIES, 'pg_basebackup')} --max-rate=1M "$@"`;
     const kill = (): void => {
       for (const pid of childrenNamed('pg_basebackup')) process.kill(pid, 'SIGKILL');
@@ -113,7 +113,7 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  it('if the data directory cannot be renamed, overwrites an unfinished copy, but never complete data', async () => {
+  it('a data directory that cannot be renamed is overwritten only if it holds an unfinished copy', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
@@ -180,7 +180,7 @@ describe('copying the data of the primary', () => {
     await member.catchesUpWith(primary);
   });
 
-  it('pg_basebackup can outlive a killed pgcm. Before the next copy begins, pgcm kills this old program', async () => {
+  it('kills an orphaned pg_basebackup before starting a new copy', async () => {
     const program = join(member.folder, 'pg_basebackup');
     writeFileSync(program, '#!/bin/sh\nread line\n', { mode: 0o700 });
     const { dataDirectory } = member.options;

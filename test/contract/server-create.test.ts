@@ -41,7 +41,7 @@ describe('creating a database cluster', () => {
     );
   });
 
-  it('a data directory that contains something is refused, and stays as it is', async () => {
+  it('a non-empty data directory is refused and left untouched', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory);
     writeFileSync(join(dataDirectory, 'precious'), '');
@@ -49,7 +49,7 @@ describe('creating a database cluster', () => {
     assert.deepEqual(readdirSync(dataDirectory), ['precious']);
   });
 
-  it('creates the folders above the data directory, or says which folder an administrator has to create', async () => {
+  it('creates missing parent directories, or tells the administrator what to create if permission is denied', async () => {
     const [above, forbidden] = [join(member.folder, '17'), join(member.folder, 'forbidden')];
     mkdirSync(forbidden, { mode: 0o500 });
     await create({ ...member.options, dataDirectory: join(above, 'main') }, never);

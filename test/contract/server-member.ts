@@ -11,7 +11,7 @@ import { freePort, serverFolder, ServerProcess } from './server-process.js';
 const PASSWORD = `it's "secret" \\`;
 
 /**
- * A member of a cluster, with its own folder and port. The test process must run as the system user of PostgreSQL: see
+ * A member of a cluster, with its own folder and port. The test process must run as the same OS user as PostgreSQL: see
  * `becomeServerUser`.
  */
 export class Member {
@@ -21,7 +21,7 @@ export class Member {
   #server: ServerProcess | undefined;
 
   private constructor(name: string, port: number) {
-    // This folder is in memory, because pgcm calls fsync on all data files. On a disk, this takes seconds.
+    // Use tmpfs: pgcm calls fsync on all data files, which would take seconds on a disk.
     this.#folder = serverFolder(name, '/dev/shm');
     const { path } = this.#folder;
     const passwords = join(path, 'passwords');
@@ -66,7 +66,7 @@ export class Member {
     ]);
     this.#server = server;
     await eventually(async () => {
-      if (!server.running) throw new Error(`PostgreSQL ended: ${server.output}`);
+      if (!server.running) throw new Error(`PostgreSQL exited: ${server.output}`);
       return this.ask('SELECT true').then(
         () => true,
         () => false,
@@ -74,7 +74,7 @@ export class Member {
     });
   }
 
-  /** Stops PostgreSQL. SIGINT: with a checkpoint. SIGQUIT: without a checkpoint, as in a crash. */
+  /** Stops PostgreSQL. SIGINT is a fast shutdown. SIGQUIT is an immediate shutdown, which simulates a crash. */
   async end(signal: 'SIGINT' | 'SIGQUIT' = 'SIGINT'): Promise<void> {
     await this.#server?.end(signal);
   }

@@ -37,8 +37,8 @@ export class Members {
   }
 
   /**
-   * Creates a folder with the PostgreSQL binaries for these tests. PostgreSQL normally continues when pgcm ends. Here,
-   * `postgres` is a script that lets the kernel kill PostgreSQL when the test process ends.
+   * Creates a folder with the PostgreSQL binaries for these tests. PostgreSQL normally keeps running when pgcm exits.
+   * In this folder, `postgres` is a wrapper script that makes the kernel kill PostgreSQL when the test process exits.
    */
   #makePrograms(): void {
     mkdirSync(this.#programs);
@@ -52,7 +52,8 @@ export class Members {
 
   /**
    * Adds a member that is not running.
-   * @param source the member whose data is copied. Undefined: the member gets the data of a new cluster.
+   * @param source the member whose data is copied. Without a source, the new member gets a freshly initialized data
+   * directory.
    */
   async add(name: string, source?: Member): Promise<ManagedMember> {
     const member = await Member.make(name);

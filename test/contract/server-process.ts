@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Finds a TCP port of the loopback address that is free at the moment. */
+/** Finds a TCP port that is currently free on 127.0.0.1. */
 export async function freePort(): Promise<number> {
   const server = createServer();
   await new Promise<void>((resolve, reject) => {
@@ -23,7 +23,7 @@ export interface Identity {
 
 let postgres: Identity | undefined;
 
-/** PostgreSQL and PgBouncer do not run as root. If the tests run as root, the servers run as the user postgres. */
+/** PostgreSQL and PgBouncer refuse to run as root. If the tests run as root, the servers run as the user postgres. */
 export function serverIdentity(): Identity | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const id = (flag: string): number => Number(execFileSync('id', [flag, 'postgres'], { encoding: 'utf8' }));
@@ -31,8 +31,8 @@ export function serverIdentity(): Identity | undefined {
 }
 
 /**
- * From now on, this test process runs as the user of PostgreSQL, like pgcm on a database host. Call this before the first
- * test. Each test file has its own process, so the other test files still run as root.
+ * Switches this test process from root to the OS user postgres, which pgcm also uses on a database host. Call this
+ * before the first test. Each test file has its own process, so the other test files still run as root.
  */
 export function becomeServerUser(): void {
   const identity = serverIdentity();
@@ -52,7 +52,7 @@ export function serverFolder(name: string, parent = tmpdir()): { readonly path: 
   return { path, remove: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-/** One process of a server. Its output is kept for the messages of failed tests. */
+/** A server that runs as a child process. Its output is captured, so that a failing test can show it. */
 export class ServerProcess {
   readonly #child: ChildProcess;
   readonly #ended: Promise<void>;
@@ -94,7 +94,7 @@ export class ServerProcess {
     this.#child.kill(name);
   }
 
-  /** Sends a signal, and waits until the process has ended. If this takes longer than `limit` ms, sends SIGKILL. */
+  /** Sends a signal, and waits until the process has exited. If this takes longer than `limit` ms, sends SIGKILL. */
   async end(name: NodeJS.Signals, limit = 10_000): Promise<void> {
     if (!this.running) return;
     this.signal(name);

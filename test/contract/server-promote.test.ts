@@ -72,7 +72,7 @@ describe('promoting the local PostgreSQL', () => {
     assert.equal(await one.member.ask('SELECT pg_is_in_recovery()'), true);
   });
 
-  it('a promotion can be repeated with the same timeline, but not with another timeline', async () => {
+  it('a promotion can be retried with the same timeline, but not with a different one', async () => {
     const first = await one.server.promote(4, never);
     assert.ok((await one.server.promote(4, never)) >= first);
     await assert.rejects(one.server.promote(5, never), (e) => hasCode(e, 'conflict'));
@@ -116,14 +116,14 @@ describe('promoting the local PostgreSQL', () => {
     await eventually(async () => String(await two.member.ask(waits)).startsWith('RecoveryConflict'));
     const began = performance.now();
     await two.server.promote(3, never);
-    // pgcm must end the reader's session, or the promotion would wait for 30 s (max_standby_streaming_delay).
+    // pgcm must terminate the reader's session, or the promotion would wait for 30 s (max_standby_streaming_delay).
     assert.ok(performance.now() - began < 15_000);
     await assert.rejects(reader.query('SELECT 1'));
     await idle.query('SELECT 1');
     await idle.end();
   });
 
-  it('a promotion does not wait for a slow restore_command. Later, PostgreSQL uses this command again', async () => {
+  it('a slow restore_command is disabled for the duration of a promotion', async () => {
     if (Number(await one.member.ask('SHOW server_version_num')) < 140_000) return;
     const command = `test -e ${one.member.folder}/slow && sleep 20; false`;
     const quoted = `'${command}'`;

@@ -41,13 +41,14 @@ describe('starting and stopping the local PostgreSQL', () => {
   const postmaster = (): number =>
     Number.parseInt(readFileSync(join(member.options.dataDirectory, 'postmaster.pid'), 'utf8'), 10);
 
-  it('pgcm starts PostgreSQL as a standby, and remembers that it has started PostgreSQL', async () => {
+  it('pgcm starts PostgreSQL as a standby, and later recognises the server as one that it started', async () => {
     const before = await server.look(never);
     assert.equal(before.kind, 'stopped');
     await server.start(undefined, never);
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
-    // Every standby starts with this value, so commits wait from the moment it is promoted.
+    // pgcm_barrier is the name of a standby that does not exist. So after a promotion, commits block until pgcm changes
+    // this setting.
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
     const system = await member.ask('SELECT system_identifier::text FROM pg_control_system()');
     assert.equal(before.systemIdentifier, system);
@@ -59,7 +60,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     }
   });
 
-  it('PostgreSQL keeps running after pgcm was killed, and the next pgcm process recognises this PostgreSQL', async () => {
+  it('PostgreSQL survives when pgcm is killed, and the next pgcm process recognises it', async () => {
     const pid = members.startFromAnotherProcess(member);
     assert.throws(() => process.kill(pid, 0));
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
@@ -82,7 +83,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal((await server.look(never)).kind, 'stopped');
   });
 
-  it('pgcm ends the children of a killed postmaster before it starts a new postmaster', async () => {
+  it('pgcm kills the orphaned children of a dead postmaster before it starts a new one', async () => {
     await server.start(undefined, never);
     const data = member.options.dataDirectory;
     const first = postmaster();
@@ -112,7 +113,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal(await ended, 'SIGKILL');
   });
 
-  it('if a start is interrupted before PostgreSQL uses its data directory, PostgreSQL can still be stopped', async () => {
+  it('after an interrupted start, pgcm can stop a server that has not opened its data directory yet', async () => {
     const { options } = member;
     const binDir = join(member.folder, 'slow');
     mkdirSync(binDir);
@@ -132,7 +133,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await stays(async () => (await server.look(never)).kind === 'stopped', 2_000);
   });
 
-  it('PostgreSQL does not inherit NOTIFY_SOCKET, or systemd would mistake its messages for those of pgcm', async () => {
+  it('PostgreSQL does not inherit NOTIFY_SOCKET, so it cannot notify systemd in place of pgcm', async () => {
     process.env['NOTIFY_SOCKET'] = '/run/systemd/notify';
     try {
       await server.start(undefined, never);
@@ -168,7 +169,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     return error;
   };
 
-  it('if another program uses the port, the error says so, even if only one of two addresses is in use', async () => {
+  it('pgcm reports a port conflict, even if it affects only one of two listen_addresses', async () => {
     const other = createServer();
     await new Promise<void>((resolve) => other.listen(member.upstream.port, '127.0.0.1', resolve));
     try {

@@ -58,7 +58,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     assert.equal(await commit(cluster.server), 'acknowledged');
   });
 
-  it('two connections of b satisfy FIRST 2 (b, barrier), but not FIRST 1000 (b)', async () => {
+  it('two connections from standby b satisfy FIRST 2 (b, barrier), but not FIRST 1000 (b)', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await stream(cluster, 'b');

@@ -19,7 +19,7 @@ export interface TopologySetup {
 
 /**
  * Tests for each implementation of TopologyStore. A topology is the published state of all members. A route is the
- * published address of the primary. `make` returns a store that contains neither.
+ * published address of the primary. `make` returns empty stores.
  */
 export function topologyContract(make: () => Promise<TopologySetup>): void {
   it('publishes a topology alone, or together with a route', async () => {
@@ -48,7 +48,7 @@ export function topologyContract(make: () => Promise<TopologySetup>): void {
     assert.equal(next.kind, 'published');
   });
 
-  it('refuses to replace a topology with an older timeline, or with another primary on the same timeline', async () => {
+  it('refuses to publish an older timeline, or a second primary for the same timeline', async () => {
     const { topologies, routes, remove } = await make();
     await topologies.publish(later, undefined, forever);
     const change = { address: first, expected: 0n };

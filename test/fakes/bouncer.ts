@@ -3,8 +3,8 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { abortError } from '../../src/util/deadline.js';
 
 /**
- * A fake PgBouncer that records its commands. Like a real PgBouncer, it answers RELOAD with success even if the config
- * file is invalid. RELOAD also resets the values that SET has changed, and a restart ends a pause.
+ * A fake PgBouncer that records the commands it receives. Like a real PgBouncer, it answers RELOAD with success even if
+ * the config file is invalid. RELOAD also resets the values that SET has changed, and a restart ends a pause.
  */
 export class FakeBouncer implements Bouncer {
   readonly name: string;
@@ -45,7 +45,7 @@ export class FakeBouncer implements Bouncer {
     this.#pausedDatabases.clear();
   }
 
-  /** Ends the process: nothing listens on its socket any more. */
+  /** Simulates a stopped PgBouncer: nothing listens on its socket any more. */
   stop(): void {
     this.#condition = 'down';
   }

@@ -18,7 +18,7 @@ export async function healthyFacts(
   return { facts: context.facts, options: context.options };
 }
 
-/** Returns a copy of `facts` in which one node has a different answer to the API call `inspect`. */
+/** Returns a copy of `facts` with `change` applied to one node's response to the API call `inspect`. */
 export function withInspection(
   facts: Facts,
   name: string,

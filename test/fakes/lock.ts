@@ -39,7 +39,7 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
 
   /**
    * Gives the lock to this holder, even if somebody else holds the lock.
-   * @param holder undefined simulates pgcm's predecessor pgsql-cluster-manager, whose lock names no holder
+   * @param holder pass undefined to simulate pgsql-cluster-manager (pgcm's predecessor), which records no holder
    * @param alive false if the process of the holder has died
    */
   take(holder: LockHolder | undefined, alive = true): Holding {

@@ -40,7 +40,7 @@ export function viewOf(topology: Topology): ClusterView {
 
 /**
  * A fake cluster manager (such as Pacemaker or Patroni) that reports each change at once. pgcm calls hint() to announce
- * an expected change, which adjusts the polling rate of a real manager. This fake only records these calls.
+ * an expected change. A real implementation then adjusts its polling rate, but this fake only records the call.
  */
 export class FakeManager implements ClusterManager {
   readonly name: string = 'pacemaker';

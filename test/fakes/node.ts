@@ -19,12 +19,11 @@ import { healthyTopology } from './manager.js';
 
 export const mandate: Mandate = {
   switchover: '3f0c9b1e-7a52-4a53-9d0e-1c2b3a4d5e6f',
-  // This number is larger than 2^53. If code wrongly uses floating-point numbers, it rounds this number, and the tests
-  // fail.
+  // This is above 2^53, so the tests catch any code that converts the revision to a floating-point number.
   lockRevision: 9_007_199_254_740_993n,
 };
 
-/** A sample answer of a primary to the API call `inspect`, with data in every section. */
+/** A sample `inspect` response from a primary, with data in every section. */
 export function inspection(): NodeInspection {
   return {
     node: 'pg01',

@@ -9,7 +9,7 @@ export interface FakeMember {
   host: string;
   state: string;
   timeline: number;
-  /** The WAL position, in bytes, that the primary has written, or that a standby has received and replayed. */
+  /** The LSN, in bytes. A primary reports it as written; a standby reports it as received and replayed. */
   position: number;
   /** Whether this member receives requests, but does not answer them. */
   isSilent: boolean;
@@ -52,11 +52,11 @@ export class FakePatroni {
   scheduled: { readonly at: string; readonly from: string; readonly to: string } | undefined;
   /** How far the clocks of the members are ahead of pgcm's clock, in ms. */
   clock = 0;
-  /** The fake delays all requests except GET by this time, in ms. */
+  /** The delay for all requests except GET, in ms. */
   delay = 0;
   /**
-   * Called when a scheduled switchover is due. The request is removed afterwards. By default, the candidate is promoted
-   * at once.
+   * Called when a scheduled switchover is due. The field `scheduled` is cleared afterwards. By default, the candidate
+   * is promoted at once.
    */
   onSwitchover: (candidate: string) => void | Promise<void> = (candidate) => this.promote(candidate);
   readonly #servers: Server[] = [];

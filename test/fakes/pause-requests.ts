@@ -28,7 +28,7 @@ export class FakePauseRequests implements PauseRequests {
     return this.#request;
   }
 
-  /** Simulates that another process writes the request, or deletes it if `request` is undefined. */
+  /** Simulates a write by another process. Pass undefined to delete the request. */
   put(request: PauseRequest | undefined): void {
     if (request === undefined && this.#request === undefined) return;
     this.#revision += 1n;

@@ -43,7 +43,7 @@ export class FakeProxyRegistry implements ProxyRegistry {
     this.#seen.set(id, { id, host, since: '2026-01-01T00:00:00Z' });
   }
 
-  /** Simulates that the registration of a proxy expires. */
+  /** Simulates the expiry of a proxy's registration. */
   remove(id: string): void {
     if (this.#states.delete(id)) this.#followers.tell(this.#listing);
   }

@@ -13,7 +13,9 @@ import { FakeCluster } from './switchover.js';
 import { run } from './switchover-run.js';
 import { FakeTopologies } from './topologies.js';
 
-/** Simulates `pgcm supervise` on an application host. It runs in the process of the test. */
+/**
+ * Simulates a `pgcm supervise` that talks to Patroni remotely, from an application host. It runs in the test process.
+ */
 export interface FakeSupervise {
   readonly daemon: RemoteDaemon;
   readonly api: NodeApi;
@@ -35,7 +37,10 @@ const patient = {
  */
 export class RemoteSite {
   readonly patroni = new FakePatroni();
-  /** Supplies a fake proxy, the failover lock and most etcd data. Its nodes are unused: `patroni` has the members. */
+  /**
+   * Supplies a fake proxy, the failover lock and most etcd data. Its fake nodes are unused, because the members come
+   * from the fake Patroni.
+   */
   readonly cluster = new FakeCluster();
   readonly topologies = new FakeTopologies(this.cluster.routes);
   readonly supervises: FakeSupervise[] = [];
@@ -92,7 +97,7 @@ export class RemoteSite {
   }
 }
 
-/** The API of `pgcm supervise`, without a network. @param dead aborted when the daemon has stopped */
+/** The API of `pgcm supervise`, without a network. The signal `dead` fires when the daemon stops. */
 function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal): NodeApi {
   const call = async <M extends Exclude<keyof NodeService, 'on'>>(
     method: M,

@@ -13,7 +13,7 @@ interface FakeStandby {
   readonly pid: number;
   place: number;
   flushed: bigint;
-  /** The position up to which the primary has sent WAL to this standby. undefined: the primary has sent all WAL. */
+  /** The position up to which the primary has sent WAL to this standby. Defaults to the primary's flush position. */
   sent?: bigint;
   state: string;
   reply: number;
@@ -22,9 +22,9 @@ interface FakeStandby {
 }
 
 /**
- * A fake primary with its walsenders, for tests of the code that chooses synchronous standbys. `did` lists the actions
- * of that code in order. A change of synchronous_standby_names normally takes effect at once. To delay it for a
- * walsender, add the standby to `slow`. To delay it for backends, set `checkpointerIsBusy`: in PostgreSQL, the
+ * A fake primary with its walsenders, for tests of the code that chooses synchronous standbys. The `did` array records
+ * the actions of that code in order. A change of synchronous_standby_names normally takes effect at once. To delay it
+ * for a walsender, add the standby to `slow`. To delay it for backends, set `checkpointerIsBusy`: in PostgreSQL, the
  * checkpointer tells the backends whether commits must wait.
  */
 export class FakePrimary implements ReplicationControl {
@@ -120,8 +120,8 @@ export class FakePrimary implements ReplicationControl {
   }
 
   /**
-   * Whether commits are acknowledged. pgcm can set synchronous_standby_names to a value that the standbys can never
-   * satisfy. Once the backends have noticed such a value, all commits wait.
+   * Whether commits are acknowledged. To block commits, pgcm sets synchronous_standby_names to a value that the
+   * standbys can never satisfy. Once the backends have noticed such a value, all commits wait.
    */
   get acknowledges(): boolean {
     return !this.waits || this.names === '' || this.names.startsWith('FIRST 1 ');

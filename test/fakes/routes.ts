@@ -2,8 +2,8 @@ import { parseAddress, type Address } from '../../src/domain/address.js';
 import type { PublishOutcome, RouteReading, RouteStore } from '../../src/domain/stores.js';
 
 /**
- * The route (the published address of the primary) in memory. As in etcd, each write increases the revision. publish()
- * writes only if the route still has the expected revision.
+ * An in-memory store for the route (the published address of the primary). As in etcd, each write increases the
+ * revision. publish() writes only if the route still has the expected revision.
  */
 export class FakeRoutes implements RouteStore {
   readonly key = '/master';
@@ -47,14 +47,14 @@ export class FakeRoutes implements RouteStore {
     return this.#followers.size;
   }
 
-  /** Simulates that another process writes an address. */
+  /** Simulates another process writing an address. */
   put(address: string): bigint {
     this.#revision += 1n;
     this.tell({ kind: 'route', route: { address: parseAddress(address), revision: this.#revision } });
     return this.#revision;
   }
 
-  /** Simulates that another process writes a value that is not an address. */
+  /** Simulates another process writing a value that is not an address. */
   putBad(why: string): void {
     this.#revision += 1n;
     this.tell({ kind: 'bad', why, revision: this.#revision });

@@ -21,7 +21,8 @@ import { FakeProxyRegistry, proxyOf } from './proxies.js';
 import { FakeRoutes } from './routes.js';
 
 /**
- * The text of one action: a call to a node, to the lock or to the history, or the reaction of a proxy to a request.
+ * One action that the fake cluster has recorded. It is either a call (to a node, the failover lock or the switchover
+ * history) or a proxy's reaction to a pause request.
  * Examples: `pause pg01`, `resume pg01 10.77.0.12` and `lock`.
  */
 export type Deed = string;
@@ -47,10 +48,10 @@ export class FakeCluster {
   timeline = 1;
   /** The unhealthy part that a node reports in its health check. The key is the name of the node. */
   readonly illness = new Map<string, PartHealth>();
-  /** Functions that change the answer of a node to `inspect`. The key is the name of the node. */
+  /** Functions that modify what a node's `inspect()` returns. The key is the name of the node. */
   readonly inspections = new Map<string, (found: NodeInspection) => NodeInspection>();
   transactions: readonly OpenTransaction[] = [];
-  /** How the proxies answer a pause request. undefined: they never answer. */
+  /** How the proxies answer a pause request. If this is undefined, they never answer. */
   proxyAnswer: 'paused' | 'failed' | undefined = 'paused';
   rejoined: RejoinOutcome = { kind: 'streaming', already: false };
   constraint = false;

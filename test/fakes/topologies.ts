@@ -37,7 +37,7 @@ export class FakeTopologies implements TopologyStore {
     this.#routes = routes;
   }
 
-  /** Simulates that another process writes or deletes the topology. */
+  /** Simulates another process writing or deleting the topology. */
   put(topology: PublishedTopology | undefined): void {
     if (topology === undefined && this.current === undefined) return;
     this.current = topology;

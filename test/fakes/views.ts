@@ -14,7 +14,7 @@ export function viewAt(
 }
 
 /**
- * Provides the values for the templates of a proxy. Tests can change `topology` and `fallback`, which says where
+ * Provides the variables for the proxy's config templates. Tests can change both fields. `fallback` says where
  * read-only clients are sent while no standby is healthy.
  */
 export class FakeViews {

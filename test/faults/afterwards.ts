@@ -40,7 +40,7 @@ async function lockIsFree(state: CaseState): Promise<void> {
   await eventually(async () => (await trying(() => arena.cluster.locks()))?.length === 0, {
     limit: Math.max(1_000, leaseLimit - (machineClock() - since)),
     every: 200,
-    what: 'etcd contains no lock of a switchover',
+    what: 'the failover lock is gone from etcd',
   });
 }
 
@@ -80,17 +80,18 @@ function noErrorsWhereNoneIsAllowed({ faultCase, load, status, startedAt }: Case
     .slice(0, 5)
     .map(
       (f) =>
-        `a client of ${load.targetOf(f.client)}, ${Math.round(f.done - startedAt)} ms after the start of the case: ${f.message}`,
+        `a client of ${load.targetOf(f.client)}, ${Math.round(f.done - startedAt)} ms into the test case: ${f.message}`,
     );
   throw new Error(
-    `clients saw ${errors.length} errors that are not allowed if pgcm failover ends with status ${status}. Examples: ${examples.join('; ')}`,
+    `clients saw ${errors.length} unexpected errors, although pgcm failover exited with status ${status}. Examples: ${examples.join('; ')}`,
   );
 }
 
 async function nothingIsLeft({ arena, faultAt }: CaseState): Promise<void> {
   const { cluster } = arena;
   const left = async (): Promise<string | undefined> => {
-    if (await cluster.hasMoveRequest()) return 'the cluster manager still has the request of the switchover';
+    if (await cluster.hasMoveRequest())
+      return 'the cluster manager still has the request to move the primary';
     if ((await cluster.etcdctl('get', '--keys-only', '/pgcm/failover/request')) !== '')
       return 'etcd still contains the pause request';
     return undefined;
@@ -128,7 +129,7 @@ async function nextFailoverSucceeds({ arena, load }: CaseState): Promise<void> {
       await delay(refusedMs);
       continue;
     }
-    if (status !== 0) throw new Error(`pgcm failover ended with status ${status}: ${lastMessage(run)}`);
+    if (status !== 0) throw new Error(`pgcm failover exited with status ${status}: ${lastMessage(run)}`);
     break;
   }
   const errors = load.failures().slice(before);

@@ -6,7 +6,7 @@ import { eventually } from '../support/eventually.js';
 import { doublePrimaries, type Sample, type SamplerConfig, type SamplerRecord } from './samples.js';
 
 const intervalMs = 200;
-/** The programs that watch PostgreSQL (see Arena) end by themselves after this time, even if the test was killed. */
+/** The maximum lifetime of a sampler (see Arena). It makes the samplers exit even if the test was killed. */
 const longestSeconds = 4 * 3_600;
 /** primariesNow() ignores answers of PostgreSQL that are older than this. */
 const freshMs = 1_500;
@@ -22,7 +22,7 @@ export interface Roles {
  * PostgreSQL whether it accepts writes, and records the answers.
  */
 export class Arena {
-  /** Number of cases so far. In each case, clients write to a new table, and its name contains this number. */
+  /** Counts the test cases. Each test case gets its own table, which has this number in its name. */
   cases = 0;
 
   private constructor(

@@ -27,7 +27,7 @@ export interface CaseState {
 
 export type Check = readonly [what: string, check: (state: CaseState) => Promise<void> | void];
 
-/** Runs all checks, even if one fails, because all results together explain what happened. */
+/** Runs all checks, even if one fails, because the full set of results makes a failure easier to diagnose. */
 export async function runChecks(
   violations: string[],
   state: CaseState,
@@ -45,8 +45,8 @@ export async function runChecks(
 }
 
 /**
- * Returns the longest time in which any one PgBouncer answered none of its clients. If the test froze a PgBouncer, only
- * the time after the end of the freeze counts for this PgBouncer.
+ * Measures each PgBouncer's longest gap between answers to clients, and returns the maximum. A PgBouncer that the test
+ * froze is measured only from the moment it was resumed.
  */
 export function longestSilence({ load, faultCase, backAt }: CaseState): number {
   const silences = load.targets.map(({ name }) => {

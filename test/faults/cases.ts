@@ -91,8 +91,8 @@ export const subset: readonly FaultCase[] = [
 ];
 
 /**
- * Cases in the steps `migrate` and `rejoin` need Pacemaker, which is slow enough for them. If pgcm itself runs
- * PostgreSQL, the primary has already moved before the test can kill a process.
+ * Faults in the steps `migrate` and `rejoin` can only be tested with Pacemaker. A native cluster is too fast: the
+ * primary moves before the test can kill a process.
  */
 export function needsPacemaker({ step }: FaultCase): boolean {
   return step === 'migrate' || step === 'rejoin';

@@ -10,17 +10,20 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *     3  refused by the checks, nothing has changed  5  failed after the primary had started to move
  *     6  done, but a clean-up is still needed        killed  no exit status and no report
  *
- *   command          `pgcm failover`. Killed: it reports nothing. Frozen: its lock expires, so the step matters. In
- *                    `check`, it has no lock yet, so it succeeds. From `lock` to `pause`, it rolls back. In `pause`,
- *                    the clean-up may be incomplete, because the lock is gone. From `migrate` to `rejoin`, it must not
- *                    end with status 0. In `unlock`, the switchover is already complete, so status 0 is allowed.
- *   supervise-*      Killed: it is back after 2 s. Frozen: its watchdog restarts it after 10 s. `check` refuses the
- *                    switchover if a node does not answer. `checkpoint` and `rejoin` need supervise on the old
- *                    primary. The check that the new primary accepts writes needs supervise on that node.
- *   proxy-app        Killed: it is back after 2 s and handles the pause request. Frozen: it confirms nothing until its
- *                    watchdog restarts it. The restart takes longer than pause-timeout and resume-timeout.
- *   bouncer-app      Killed: it comes back without a pause, and its proxy pauses it again. Frozen: its console does not
- *                    answer, so no pause and no resume is confirmed.
+ * What happens when each process is killed (SIGKILL) or frozen (SIGSTOP):
+ *
+ *   command          This is `pgcm failover`. If killed, it reports nothing. If frozen, it loses the failover lock,
+ *                    and the result depends on the step. In `check`, it has no lock yet, so it succeeds. From `lock`
+ *                    to `pause`, it rolls back. In `pause`, the clean-up may be incomplete, because the lock is gone.
+ *                    From `migrate` to `rejoin`, it must not exit with status 0. In `unlock`, the switchover is
+ *                    already complete, so status 0 is allowed.
+ *   supervise-*      If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
+ *                    `check` refuses the switchover if a node does not answer. `checkpoint` and `rejoin` need this
+ *                    daemon on the old primary. On the target, it is needed to verify that PostgreSQL accepts writes.
+ *   proxy-app        If killed, it is back after 2 s and handles the pause request. If frozen, it confirms nothing
+ *                    until its watchdog restarts it. By then, pause-timeout or resume-timeout has expired.
+ *   bouncer-app      If killed, PgBouncer comes back unpaused, and its proxy pauses it again. If frozen, it answers
+ *                    neither PAUSE nor RESUME.
  *   etcd-*           An election takes up to 4 s, longer than etcd-timeout (3 s). During an election, reads and writes
  *                    may fail, and the command cannot verify that it still has the lock. The lock does not expire,
  *                    because its lease lasts 10 s.
@@ -84,14 +87,15 @@ export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostg
 }
 
 /**
- * Returns which node must be the primary after `pgcm failover` has ended with this status. After the statuses 5 and 6,
- * both the old primary and the target are allowed.
+ * Returns which node must be the primary after `pgcm failover` has exited with this status. After status 5 or 6, it can
+ * be either the old primary or the target.
  */
 export function primaryAfter(status: ExpectedStatus, step: StepName): 'old' | 'target' | 'either' {
   if (status === 0) return 'target';
   if (status === 3 || status === 4) return 'old';
   if (status !== 'killed') return 'either';
   const moved = stepNames.indexOf(step) >= stepNames.indexOf('migrate');
-  // Once the cluster manager has accepted the request, it moves the primary, even if the command is dead.
+  // Once the cluster manager has accepted the request to move the primary, it goes ahead even if `pgcm failover` is
+  // killed.
   return moved ? 'target' : 'old';
 }

@@ -1,8 +1,8 @@
 /**
- * A `pgcm failover` that waits in one step, to test what happens when a process dies at this moment.
+ * A variant of `pgcm failover` that blocks in a chosen step, so that a test can kill a process at exactly that point.
  * To start this program on a host of the playground, run `node /opt/pgcm/dist/test/faults/held-main.js failover ...`.
  * Environment variables:
- *   TEST_HOLD_AT    STEP:POINT (see hold.ts)
+ *   TEST_HOLD_AT    where to block, as STEP:POINT, for example migrate:begin (see hold.ts)
  *   TEST_HOLD_FILE  the step continues when this file is deleted
  * When the step begins to wait, the program prints a JSON line with the event `test.held` on stderr.
  */
@@ -39,5 +39,5 @@ process.exitCode = await run(
   abortOnSignals(process),
   { ...allCommands, failover: () => Promise.resolve({ run: (context) => runFailover(context, { steps }) }) },
 );
-// An open connection must not keep the process alive. src/main.ts ends in the same way.
+// Exit explicitly, as src/main.ts does, because an open connection would keep the process alive.
 process.exit();

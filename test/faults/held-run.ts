@@ -6,8 +6,7 @@ import type { HoldPoint } from './hold.js';
 let holds = 0;
 
 /**
- * If pgcm failover refuses the switchover, the test tries again until this time is over. On a busy machine, the cluster
- * may need some time until it is healthy.
+ * How long to keep retrying a refused switchover. On a busy machine, the cluster can take a while to become healthy.
  */
 const acceptedWithinMs = 60_000;
 

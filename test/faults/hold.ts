@@ -7,7 +7,8 @@ import type { Step } from '../../src/switchover/pipeline.js';
  * The moments at which a test can make a step of `pgcm failover` wait:
  * - `begin`: The step has not done anything yet.
  * - `end`: The step has done everything, but has not returned.
- * - `answer` (only for `migrate`): The cluster manager has accepted the request, but the command does not know it yet.
+ * - `answer` (only for `migrate`): The cluster manager has accepted the request to move the primary, but `pgcm
+ *   failover` has not received the answer yet.
  */
 export const holdPoints = ['begin', 'end', 'answer'] as const;
 export type HoldPoint = (typeof holdPoints)[number];
@@ -50,7 +51,7 @@ function heldStep(step: Step<SwitchoverContext>, hold: Hold): Step<SwitchoverCon
   };
 }
 
-/** Delays the first answer to `migrate`, so that the command does not know yet that the request was accepted. */
+/** Delays the first answer to `migrate`, so that `pgcm failover` does not know yet that its request was accepted. */
 function holdAnswers(context: SwitchoverContext, hold: Hold): void {
   let first = true;
   for (const api of context.apis) {

@@ -7,13 +7,13 @@ import { eventually } from '../support/eventually.js';
 
 /** Statements per second of each client. The rate is low, so that the load does not slow down the cluster. */
 const rate = 8;
-/** This timeout is longer than any pause, because a client that waits during a pause has not failed. */
+/** This timeout outlasts any switchover pause, so that waiting is not counted as a failure. */
 const statementTimeoutMs = 90_000;
 const longestSeconds = 900;
 
 /**
  * Clients that write through PgBouncers. Each client inserts one row at a time, reconnects after an error, and never
- * repeats a statement. lost() finds acknowledged rows that are missing afterwards.
+ * retries a statement. lost() finds acknowledged rows that are missing afterwards.
  */
 export class Load {
   readonly startedAt = machineClock();
@@ -25,7 +25,7 @@ export class Load {
     private readonly program: InsideProgram<LoadRecord>,
   ) {}
 
-  /** @param from where the clients run, and which PgBouncers they use. By default, they use every PgBouncer. */
+  /** `from` sets where the clients run, and which PgBouncers they use. By default, they use every PgBouncer. */
   static async start(
     cluster: Cluster,
     table: string,

@@ -9,14 +9,14 @@ import { runCase, type CaseResult } from './run-case.js';
 
 const help = `Usage: npm run test:faults -- [PATTERN] [OPTIONS]
 
-In each case, this test kills or freezes one process in one step of a switchover. Then it checks that no data is lost,
+Each test case kills or freezes one process in one step of a switchover. Then it checks that no data is lost,
 that the clients continue, and that the next switchover succeeds. There are cases for every process in every step.
 
   PATTERN          run only the cases whose name matches this regular expression, for example 'SIGKILL pause'
 
 Options (default values are in parentheses)
   --playgrounds N  number of clusters that run at the same time (2)
-  --subset         run only a selection: the cases that are part of \`npm test -- all\`
+  --subset         run only the cases that are part of \`npm test -- all\`
   --out FOLDER     folder for summary.txt and the logs of failed cases (dist/faults)
   --list           only list the names of the cases
   --help           show this text
@@ -47,7 +47,7 @@ if (values.help) console.log(help);
 else if (values.list) for (const { name } of chosen) console.log(name);
 else process.exitCode = await runAll();
 
-/** If the command line is wrong, prints one line, and ends the program with status 2. */
+/** If the command line is wrong, prints the error and exits with status 2. */
 function orExit<T>(read: () => T): T {
   try {
     return read();
@@ -65,7 +65,7 @@ async function runAll(): Promise<number> {
   let stopped = false;
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
-      if (!stopped) say(`The test received ${signal}. It finishes the running cases, and then ends.`);
+      if (!stopped) say(`Received ${signal}. Exiting as soon as the running cases have finished.`);
       stopped = true;
     });
   }

@@ -36,18 +36,18 @@ export async function regainQuorum(cluster: Cluster): Promise<void> {
 
 /**
  * Waits until no switchover holds the lock, and `pgcm supervise` has cancelled the request to move the primary. The
- * lock becomes free later than usual, because a new leader of etcd extends all leases.
+ * lock expires later than usual: when etcd regains quorum, its new leader renews all leases, including the lock's.
  */
 export async function untilNothingIsLeft(cluster: Cluster): Promise<void> {
   await eventually(async () => (await cluster.locks()).length === 0, {
     limit: 2 * leaseLimit,
     every: 500,
-    what: 'etcd contains no lock of a switchover',
+    what: 'etcd contains no switchover lock',
   });
   await eventually(async () => !(await cluster.hasMoveRequest()), {
     limit: orphanLimit,
     every: 500,
-    what: 'supervise has withdrawn the request of the switchover',
+    what: 'supervise has cancelled the request to move the primary',
   });
 }
 

@@ -10,14 +10,14 @@ import { Load } from './load.js';
 import { eventually } from '../support/eventually.js';
 import { targetOf } from './victims.js';
 
-/** How long the test keeps a process frozen: longer than the lease of the switchover lock (10 s). */
+/** How long the test keeps a process frozen: longer than the etcd lease of the failover lock (10 s). */
 const frozenMs = 12_000;
 
 export interface CaseResult {
   readonly name: string;
   readonly status: ExpectedStatus | undefined;
   /**
-   * The longest time in which any one PgBouncer answered none of its clients, in milliseconds.
+   * The longest time that a PgBouncer went without answering any client, in milliseconds.
    */
   readonly longestSilence: number;
   readonly ms: number;
@@ -28,7 +28,8 @@ export interface CaseResult {
 }
 
 /**
- * Runs one case on a healthy cluster. The result contains all failed checks.
+ * Runs one test case: starts a switchover on a healthy cluster, and kills or freezes one process (the victim). The
+ * result contains all failed checks.
  * @throws if the switchover cannot be started
  */
 export async function runCase(arena: Arena, faultCase: FaultCase): Promise<CaseResult> {

@@ -8,14 +8,15 @@ export interface SamplerConfig {
   /**
    * If false, a node counts as a primary when its PostgreSQL is not in recovery. If true, the node must also
    * acknowledge a commit. This is needed when pgcm runs PostgreSQL itself: pgcm promotes a standby while the old
-   * primary is still running. The old primary can then no longer acknowledge commits.
+   * primary is still running. That old primary is not in recovery, but it must not count, because it can no longer
+   * acknowledge commits.
    */
   readonly mustCommit: boolean;
-  /** The sampler ends by itself after this time, even if the test was killed. */
+  /** The sampler exits by itself after this time, even if the test was killed. */
   readonly seconds: number;
 }
 
-/** The result of one query to PostgreSQL. Times are those of machineClock(). */
+/** The result of one query to PostgreSQL. The timestamps come from machineClock(). */
 export interface Sample {
   readonly kind: 'sample';
   readonly asked: number;

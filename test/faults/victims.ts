@@ -7,7 +7,7 @@ import type { FaultSignal, Victim } from './cases.js';
 /** A process that is about to be killed or frozen. */
 export interface Target {
   strike(signal: FaultSignal): Promise<void>;
-  /** Lets the process continue. Does nothing if it was killed in the meantime, for example by a watchdog. */
+  /** Resumes the frozen process. Does nothing if it was killed in the meantime, for example by a watchdog. */
   thaw(): Promise<void>;
 }
 
@@ -64,8 +64,8 @@ async function etcdLeader({ cluster }: Arena): Promise<string> {
 }
 
 /**
- * Returns the etcd member that `pgcm failover` probably uses: the one with the most connections from its host,
- * client01. Returns pg01 if there are no connections.
+ * Returns the etcd member that `pgcm failover` probably uses: the one with the most connections from client01, where
+ * the command runs. Returns pg01 if there are no connections.
  */
 async function etcdMemberOfCommand({ cluster }: Arena): Promise<string> {
   const lines = await cluster.output('client01', 'ss', '-tnH', 'state', 'established', 'dport = :2379');

@@ -46,7 +46,7 @@ export function agentSteps(world: World, state: State, id: MemberId): readonly M
   }
 }
 
-/** PostgreSQL always starts as a standby. With rule 7, synchronous_standby_names then contains the barrier. */
+/** PostgreSQL always starts as a standby. If rule 7 is enabled, it starts with the barrier in place. */
 export function start({ rules }: World, state: State, id: MemberId): readonly ModelStep[] {
   if (memberOf(state, id).lost) return [];
   const next = withPostgres(state, id, { run: 'standby', ...(rules['7'] ? { names: barrier } : {}) });
@@ -54,7 +54,7 @@ export function start({ rules }: World, state: State, id: MemberId): readonly Mo
 }
 
 /**
- * The agent checks in the record that the member may be promoted (rule 8). Then it reserves the next timeline number
+ * The agent checks that the record lists this member as promotable (rule 8). Then it reserves the next timeline number
  * for this promotion, by writing a claim into the record.
  */
 export function claim(world: World, state: State, id: MemberId): readonly ModelStep[] {
@@ -149,7 +149,7 @@ function stepDown({ rules }: World, state: State, id: MemberId): ModelStep {
         goneDown(over, id),
       )
     : reliable(
-        `${nameOf(id)}: the promotion is not confirmed, but PostgreSQL continues`,
+        `${nameOf(id)}: the promotion is not confirmed, but PostgreSQL keeps running`,
         withPostgres(over, id, { names: 0 }),
       );
 }
@@ -223,7 +223,7 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 }
 
 /**
- * Rule 15: before pg_rewind changes its data, a member removes itself from the members that may be promoted. Rule
+ * Rule 15: a member removes itself from the list of promotable members before it runs pg_rewind. Rule
  * 9-rewind: pg_rewind copies only from a primary whose promotion is confirmed in etcd.
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
@@ -256,7 +256,7 @@ function isConfirmed({ record, members }: State, id: MemberId): boolean {
 }
 
 /**
- * pg_rewind starts to change the files of this member. If pg_rewind is interrupted, the data of this member is useless.
+ * pg_rewind starts to change the files of this member. An interruption leaves the data directory unusable.
  */
 function touch(state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);

@@ -39,7 +39,7 @@ const small = { members: 2, standbys: 1, commits: 1, timelines: 2, strict: false
 
 export const arenas = {
   pair: {
-    about: 'two members, with faults of processes and connections, and unanswered writes to etcd',
+    about: 'two members, with process failures, broken connections, and unanswered writes to etcd',
     bounds: {
       ...small,
       faults: {
@@ -71,7 +71,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   diverged: {
-    about: 'two members after a failover; the new primary lacks some WAL of the standby',
+    about: 'two members after a failover; the standby has WAL that the new primary lacks',
     bounds: {
       ...small,
       commits: 3,
@@ -84,7 +84,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   moves: {
-    about: 'two members with planned switchovers, and one member that can be lost for ever',
+    about: 'two members with planned switchovers; one of the members can be lost permanently',
     bounds: {
       ...small,
       faults: { ...noFaults, crash: true, cut: true, unfenced: true, move: true, losses: 1 },
@@ -132,7 +132,7 @@ export const arenas = {
   },
   'native-pair': {
     about:
-      'two members without Pacemaker, with faults of processes and connections, and unanswered writes to etcd',
+      'two members without Pacemaker, with process failures, broken connections, and unanswered writes to etcd',
     bounds: {
       ...small,
       faults: {
@@ -189,7 +189,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   'native-moves': {
-    about: 'two members without Pacemaker, with switchovers, and one member that can be lost for ever',
+    about: 'two members without Pacemaker, with switchovers; one of the members can be lost permanently',
     bounds: {
       ...small,
       faults: { ...noFaults, crash: true, cut: true, unfenced: true, move: true, losses: 1 },
@@ -213,7 +213,7 @@ export interface Run {
   readonly ms: number;
 }
 
-/** @param table the rules by which `pgcm supervise` chooses its next action. Used only without Pacemaker. */
+/** @param table the rules by which `pgcm supervise` chooses its next action. Only native clusters use them. */
 export function runArena(
   arena: Arena,
   without: readonly Rule[],

@@ -30,8 +30,8 @@ function clusterSteps(world: World, state: State): readonly ModelStep[] {
 }
 
 /**
- * Defines the check that the cluster can always recover, and accept commits again. Each scenario limits the number of
- * timelines, but a recovery may need further promotions. So this check allows two extra timelines.
+ * The liveness check: the cluster must always be able to recover and accept commits again. Each scenario limits the
+ * number of timelines, but a recovery may need further promotions. So this check allows two extra timelines.
  */
 export function clusterLiveness(world: World): Liveness<State> {
   const timelines = world.bounds.timelines + 2;
@@ -44,8 +44,9 @@ export function clusterLiveness(world: World): Liveness<State> {
 }
 
 /**
- * The state after a failover. Member A is the new primary. The other members have two commits that A lacks. Clients
- * never got an acknowledgement for these commits, because the old primary was still waiting for A to receive them.
+ * The state after a failover. Member A (index 0) is the new primary. The other members have two commits that A lacks.
+ * Clients never got an acknowledgement for these commits, because the old primary was still waiting for A to receive
+ * them.
  */
 export function afterFailover(world: World): State {
   const start = running(world, bit(0));
@@ -58,7 +59,10 @@ export function afterFailover(world: World): State {
   return { ...start, members, issued: 2, record: { ...start.record, timeline: 2, highest: 2 } };
 }
 
-/** A is the primary, and all other members stream from A. The members in `entitled` may be promoted. */
+/**
+ * A healthy cluster: member A (index 0) is the primary, and all others stream from it. The members in `entitled` may be
+ * promoted.
+ */
 export function running({ rules, bounds }: World, entitled: Names): State {
   const standbys = entitled & ~bit(0);
   const names = standbys === 0 && bounds.strict ? barrier : standbys;

@@ -18,8 +18,8 @@ import { reliable, possible } from './world.js';
 
 /**
  * Returns the faults that can happen next. This function does not need to simulate a frozen process, or a process that
- * is cut off from etcd. Such a process just does nothing for a while. The search already covers this case, because it
- * tries all orders of events.
+ * is cut off from etcd. Such a process just does nothing for a while. The model checker already covers this case,
+ * because it tries all orders of events.
  */
 export function environmentSteps(world: World, state: State): readonly ModelStep[] {
   return [
@@ -71,7 +71,7 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 
 /**
  * Returns the standbys that stream from this primary and may be promoted. They must still be promotable after the
- * primary has crashed. The result omits a standby whose removal from the list in etcd has already begun.
+ * primary has crashed. Standbys that are already being removed from the entitlement record are left out.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

@@ -4,16 +4,16 @@ import type { World } from './world.js';
 import type { Backup, EntitlementRecord, Member, MemberId, State } from './state.js';
 
 /**
- * Simulates "the record": the etcd key that says who is the primary and who may be promoted. Every write is a
- * compare-and-set, which succeeds only if the record has not changed since the process read it. Real etcd compares
+ * Simulates the entitlement record: the etcd key that says who is the primary and who may be promoted. Every write is a
+ * compare-and-set, which succeeds only if the record has not changed since the writer read it. Real etcd compares
  * revisions. The model instead gives each process a flag `fresh`, which is cleared when another process writes.
  *
  * A write that got no answer may still take effect later, but only until another write succeeds.
  */
 
 /**
- * Returns the state after a successful write, which makes all delayed writes fail. `by` is the member that wrote. It is
- * undefined if the writer never got etcd's answer.
+ * Returns the state after a successful write. Any other writes still in flight can no longer succeed. `by` is the
+ * member that wrote the record, or undefined if that member never got etcd's answer.
  */
 export function written(state: State, record: EntitlementRecord, by?: MemberId): State {
   const { backup } = state;
@@ -40,9 +40,9 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * Whether another member has seen a newer record than the one in etcd, as after a restore of etcd. This member must
- * then leave the record unchanged. pgcm asks the other members only if it runs PostgreSQL itself. They answer even if
- * their PostgreSQL is down.
+ * In a native cluster, member `id` asks the other members whether they have seen a newer record than the one in etcd.
+ * That can happen after etcd was restored from a backup. Returns true if one of them has: member `id` must then leave
+ * the record unchanged. Members answer even if their PostgreSQL is down.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

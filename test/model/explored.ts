@@ -6,10 +6,10 @@ import { sizeOf, storyLines } from './story.js';
 
 /**
  * Creates a test for each chosen scenario (arenas.ts). The test simulates the complete failover protocol. It searches
- * for lost commits, and for states from which the cluster cannot recover. It prints how many states it has searched.
+ * for lost commits, and for states from which the cluster cannot recover. It prints how many states it explored.
  */
 export function testArenas(chosen: (arena: Arena) => boolean): void {
-  describe('with all rules, the model finds no problem', () => {
+  describe('with every protocol rule enabled, the model finds no problem', () => {
     const all: readonly [string, Arena][] = Object.entries(arenas);
     for (const [name, arena] of all.filter(([, each]) => chosen(each))) {
       test(`${name}: ${arena.about}`, () => {

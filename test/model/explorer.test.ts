@@ -75,7 +75,7 @@ function allDone({ done }: Locks): boolean {
   return done[0] && done[1];
 }
 
-describe('the search through all states', () => {
+describe('the state search of the model checker', () => {
   test('finds a forbidden state, and reports the shortest list of steps that leads to it', () => {
     const broken = ({ large }: Jugs) => (large === 4 ? 'four litres' : undefined);
     const { finding, depth } = explore(jugs, { broken }, noLimits);
@@ -99,7 +99,7 @@ describe('the search through all states', () => {
     assert.ok(complete);
   });
 
-  test('reports that it is incomplete if a limit has stopped it', () => {
+  test('reports an incomplete result when it hits the state or depth limit', () => {
     assert.equal(explore(jugs, never, { states: 5, depth: Infinity }).complete, false);
     const shallow = explore(jugs, never, { ...noLimits, depth: 3 });
     assert.equal(shallow.complete, false);
@@ -113,7 +113,7 @@ describe('the search through all states', () => {
     assert.deepEqual(words(finding), []);
   });
 
-  test('fails if the model is not deterministic, because the path to a state cannot be reconstructed then', () => {
+  test('throws if it cannot replay the path to a state because the model is not deterministic', () => {
     let calls = 0;
     const impure: Model<Jugs> = {
       ...jugs,
@@ -171,7 +171,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.deepEqual(words(finding), []);
   });
 
-  test('a state does not count as stuck if it can recover with wider limits', () => {
+  test('a state is not stuck if `recovery` can reach a goal outside the bounds of the model', () => {
     const goal = ({ n }: { readonly n: number }) => n === 5;
     const bounded = counter(3, () => true);
     const stuck = { shouldRecover: () => true, goal, recovery: bounded.steps };

@@ -2,8 +2,8 @@ import { IntList } from './int-list.js';
 import { findStuck } from './liveness.js';
 
 /**
- * One event, for example an action of a process. A `reliable` event is guaranteed to happen sooner or later, such as a
- * restart of PostgreSQL. Only such events count when the search checks whether the cluster can recover.
+ * One event in the modelled cluster. A `reliable` event, such as a restart of PostgreSQL, is guaranteed to happen
+ * eventually. The model checker in this file uses only reliable events to decide whether the cluster can recover.
  */
 export interface Step<S> {
   readonly what: string;
@@ -12,7 +12,8 @@ export interface Step<S> {
 }
 
 /**
- * The functions must be pure: the same state always has the same steps. States with the same key are treated as equal.
+ * The state machine to search. Its functions must be pure: the same state always has the same steps. States with the
+ * same key are treated as equal.
  */
 export interface Model<S extends object> {
   readonly initial: readonly S[];
@@ -60,7 +61,10 @@ export interface Exploration<S> {
   readonly complete: boolean;
 }
 
-/** Searches breadth first. So the list of steps that it returns is the shortest one that leads to the problem. */
+/**
+ * Searches the model for a forbidden or stuck state. The search is breadth-first, so it reports the shortest path to
+ * that state.
+ */
 export function explore<S extends object>(
   model: Model<S>,
   properties: Safety<S> & { readonly liveness?: Liveness<S> },
@@ -77,8 +81,8 @@ function stuck<S extends object>(
   model: Model<S>,
   liveness: Liveness<S> | undefined,
 ): Finding<S> | undefined {
-  // Skip this check if a limit has stopped the search. Then some states seem to be stuck only because the search has
-  // not reached the states that follow.
+  // Skip this check if a limit has stopped the search. Some states would look stuck merely because their successors
+  // were never explored.
   if (liveness === undefined || !search.size().complete) return undefined;
   const index = findStuck(search.all, search.reliable, liveness, model.key);
   return index === undefined ? undefined : { kind: 'stuck', story: search.storyTo(index) };
@@ -141,7 +145,7 @@ class Search<S extends object> {
     return undefined;
   }
 
-  /** The steps that lead to a state. They are reconstructed from the numbers of the states before it. */
+  /** Reconstructs the steps that lead to a state, by following `parents` back to an initial state. */
   storyTo(number: number): Story<S> {
     const numbers: number[] = [];
     for (let at = number; at !== -1; at = this.parents.at(at)) numbers.unshift(at);

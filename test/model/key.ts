@@ -5,8 +5,8 @@ const agentStages = { ready: 0, claimed: 1, promoted: 2, confirmed: 3, withdrawn
 const runs = { down: 0, standby: 1, primary: 2, stopping: 3, orphaned: 4 };
 
 /**
- * Encodes a state of the model as a unique string, so that the search recognises states that it has already visited.
- * The strings are short, because there are millions of states.
+ * Encodes a state of the model as a unique string, so that the model checker recognises states that it has already
+ * visited. The strings are short, because there are millions of states.
  */
 export function keyOf({ record, late, backup, distrust, members, issued, acknowledged }: State): string {
   let key = recordKey(record) + String.fromCharCode((acknowledged << 4) | issued);

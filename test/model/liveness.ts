@@ -1,14 +1,14 @@
 import type { Liveness } from './explorer.js';
 import type { IntList } from './int-list.js';
 
-/** After this number of states, the search for a way back to a working cluster gives up with an error. */
+/** The search for a path back to a working cluster throws an error if it exceeds this many states. */
 const maxRecoveryStates = 200_000;
 
 /**
  * Finds the first state from which the cluster should recover, but cannot. This takes two searches. The first goes
  * backwards from all working states, along the events that are guaranteed to happen. Every state that it reaches can
- * recover. The remaining states may only need wider limits, such as one more timeline. So a second search goes forwards
- * from each of them, with wider limits.
+ * recover. The other states might be stuck merely because the model has limits, such as a maximum number of timelines.
+ * So the second search goes forwards from each of these states, with higher limits.
  */
 export function findStuck<S>(
   all: readonly S[],
@@ -65,7 +65,7 @@ function bump(counts: Int32Array, index: number, by = 1): number {
   return before;
 }
 
-/** Searches for paths to a goal, and remembers every state on the paths that it has found. */
+/** Searches for paths to a working state, and remembers every state on the paths that it has found. */
 class Recovery<S> {
   private readonly known = new Set<string>();
   private readonly liveness: Liveness<S>;

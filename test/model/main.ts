@@ -13,8 +13,8 @@ cluster and tries every possible order of events, up to the limits below. If an 
 the cluster can get stuck, the program prints the shortest sequence of events that causes this problem.
 
 Options
-  --arena NAME       the cluster to start with: ${Object.keys(arenas).join(', ')}
-                     (default: pair). The options below change this cluster.
+  --arena NAME       the preset cluster to simulate: ${Object.keys(arenas).join(', ')}
+                     (default: pair). The options below override the preset.
   --without RULE     leave out a rule of the protocol, to see why this rule is needed; --list shows all rules
   --members N        number of Postgres nodes, 2 to 4
   --standbys N       sync-standbys: number of synchronous standbys, 1 to 3
@@ -29,8 +29,8 @@ Options
                        unfenced   a member is promoted while the old primary is running
                        move       the primary is demoted for a switchover
                        restore    etcd is restored from a backup
-                       doubt=N    up to N writes to etcd are without an answer at the same time
-                       losses=N   up to N members are lost for ever
+                       doubt=N    up to N etcd writes at a time have an unknown outcome
+                       losses=N   up to N members are lost permanently
   --depth N          maximum number of steps
   --states N         maximum number of states; a million states need about 1 GB of memory
   --safety           look only for lost commits, not for clusters that get stuck

@@ -8,9 +8,9 @@ import { reliable, possible } from './world.js';
 
 /**
  * Simulates the replication manager: the part of `pgcm supervise` that chooses the synchronous standbys. The real
- * manager checks PostgreSQL, reads "the record" (the etcd key that says who may be promoted), and then updates it. The
- * model treats these three actions as one event, unless the manager changes a PostgreSQL setting in between. This
- * simplification is safe, because etcd refuses the write if the record has changed.
+ * manager checks PostgreSQL, reads the entitlement record from etcd, and then updates the record. The model treats
+ * these three actions as one event, unless the manager changes a PostgreSQL setting in between. This simplification is
+ * safe, because etcd refuses the write if the record has changed since it was read.
  */
 export function managerSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { manager, frozen, postgres } = memberOf(state, id);
@@ -85,8 +85,8 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * The current manager takes the advisory lock that protects synchronous_standby_names. If another session has this
- * lock, the manager ends that session. Without rule 2 (see rules.ts), there is no lock.
+ * The current manager takes the advisory lock that protects synchronous_standby_names. If another session holds this
+ * lock, the manager terminates that session. Without rule 2 (see rules.ts), there is no lock.
  */
 function locked({ rules }: World, state: State, id: MemberId): State {
   if (!rules['2']) return state;
@@ -98,8 +98,8 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * A frozen manager that has lost its connection to PostgreSQL cannot change settings any more. The model keeps such a
- * manager only if its next action is to write the record.
+ * A frozen manager belongs to an old supervise process that hung and was replaced. Once it has lost its PostgreSQL
+ * session, it cannot change settings. So the model drops it, unless its next action is to write the record.
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

@@ -11,9 +11,12 @@ import { commitsIn } from './wal.js';
 
 const world = { rules: rulesWithout(), bounds: arenas.pair.bounds };
 
-/** States that must be reachable. Otherwise the model might find no problem only because nothing happens in it. */
+/**
+ * States that the cluster model must be able to reach. A model in which nothing happens would trivially pass every
+ * safety check.
+ */
 const milestones: Record<string, (state: State) => boolean> = {
-  'a commit is acknowledged, and only the primary may be promoted': ({ acknowledged, record }) =>
+  'a commit is acknowledged, and the entitlement record lists only the primary': ({ acknowledged, record }) =>
     acknowledged !== 0 && record.entitled === 0b01,
   'a commit is acknowledged, and both members have it': ({ acknowledged, members }) =>
     acknowledged !== 0 && members.every(({ postgres }) => commitsIn(postgres.wal) === acknowledged),
@@ -21,16 +24,16 @@ const milestones: Record<string, (state: State) => boolean> = {
     state.record.primary === 1 && state.acknowledged !== 0 && acknowledges(world.rules, state),
   'the old primary is promoted again': ({ record, members }) =>
     record.primary === 0 && record.timeline === 2 && members[0]?.postgres.waits === false,
-  'after a failover, both members may be promoted again': (state) =>
+  'after a failover, both members are back in the entitlement record': (state) =>
     state.record.timeline === 2 && has(state.record.entitled, 0) && has(state.record.entitled, 1),
-  'pg_rewind removes a commit that was never acknowledged, and the rewound member may be promoted again': ({
+  'pg_rewind removes an unacknowledged commit, and the rewound member is back in the entitlement record': ({
     record,
     members,
     issued,
   }) => issued === 1 && record.entitled === 0b11 && members.every(({ postgres }) => postgres.wal === '2'),
-  'two primaries are running, and the record in etcd names the new primary': ({ members, record }) =>
+  'two primaries are running, and the entitlement record names the new one': ({ members, record }) =>
     members.every(({ postgres }) => postgres.run === 'primary') && record.primary === 1,
-  'a replaced supervise process can still write to etcd while the new process is running': ({ members }) =>
+  'an old supervise process can still write to etcd while its replacement is running': ({ members }) =>
     members[0]?.frozen?.stage === 'proven' && members[0].manager.stage === 'altered',
 };
 

@@ -12,7 +12,7 @@ function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   );
 }
 
-/** Returns the member that tries first to become the primary. Also asserts that no two members have the same rank. */
+/** Returns the member that is first in line for promotion. Also asserts that no two members have the same rank. */
 function first(candidates: readonly Candidate[]): Candidate {
   const order = candidates.map(({ name }) => placeOf(name, candidates));
   assert.deepEqual([...order].sort(), [0, 1, 2], JSON.stringify(candidates.map(String)));

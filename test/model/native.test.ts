@@ -6,15 +6,17 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * `pgcm supervise` chooses its next action from a decision table. This type is the expected result if one row of that
- * table is removed. An object names the scenario (`arena`) and the problem that the model must find (`leads`). A string
- * explains why the model finds no problem.
+ * `pgcm supervise` chooses its next action from a decision table. These tests remove one row at a time and run the
+ * model checker (docs/model.md). An `Absence` is the expected result. If it is an object, it names the scenario
+ * (`arena`) and the problem that must be found (`leads`). If it is a string, it explains why the model cannot detect
+ * that the row is missing.
  */
 type Absence = { readonly arena: ArenaName; readonly leads: RegExp | 'stuck' } | string;
 
-const outside = 'the model has no administrators, no disks and no readers';
-const noTime = 'this row only delays a promotion. The model has no time: it tries every order of two claims';
-const sameAction = 'the last row has the same action. This row only gives a better reason';
+const outside = 'the model has no administrators, no disks and no read queries';
+const noTime =
+  'this row only delays a promotion. The model has no clock: it tries competing promotions in every order';
+const sameAction = 'the catch-all row has the same action. This row only reports a more precise reason';
 const streams =
   'in the model, a member without data receives everything from the primary, like any other standby';
 
@@ -22,7 +24,7 @@ const absences: Record<DecisionName, Absence> = {
   maintenance: outside,
   vanished: outside,
   foreign: outside,
-  remains: 'in the model, the last processes of a killed PostgreSQL end by themselves',
+  remains: 'in the model, the leftover processes of a killed PostgreSQL exit on their own',
   'cut-off': outside,
   stopped: { arena: 'native-diverged', leads: 'stuck' },
   'no-etcd': 'in the model, pgcm does nothing while etcd does not answer',
@@ -39,7 +41,7 @@ const absences: Record<DecisionName, Absence> = {
   requested: outside,
   lost: { arena: 'native-strict', leads: 'stuck' },
   incomplete: sameAction,
-  standby: 'this last row makes sure that there is always a decision',
+  standby: 'this catch-all row makes sure that there is always a decision',
 };
 
 describe('if one row of the decision table is missing, the model finds a problem', () => {

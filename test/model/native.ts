@@ -9,9 +9,9 @@ import type { ModelStep, World } from './world.js';
 import { possible, reliable } from './world.js';
 
 /**
- * Returns what `pgcm supervise` can do next on this member, when pgcm itself runs PostgreSQL. The production function
- * `decide` chooses the action. Most actions reuse the steps of the simulated Pacemaker agent (agent.ts). pgcm can be
- * killed after each step.
+ * Returns the steps that `pgcm supervise` can take next on this member, in the model of a native cluster. The
+ * production function `decide` chooses the action. Most actions reuse the steps of the simulated Pacemaker agent
+ * (agent.ts). pgcm can be killed after each step.
  */
 export function nativeSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -39,7 +39,8 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A member is not guaranteed to have a wrong view. So the recovery of the cluster must not rely on such a step.
+    // A step that is based on a wrong view may never happen. Mark it as merely `possible`, so that the cluster's
+    // recovery cannot rely on it.
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -55,8 +56,8 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
       return asksInVain(world, state, id) ? [] : withdraw(world, state, id);
     case 'promote':
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
-    // The model does not need to simulate these actions. A simulated standby connects by itself to a primary that
-    // accepts writes, and a member without data then receives all data.
+    // The model does not need to simulate the three actions below. A simulated standby connects by itself to a primary
+    // that accepts writes, and a member without data then receives all data.
     case 'follow':
     case 'copy':
     case 'wait':
@@ -94,8 +95,8 @@ function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possib
 }
 
 /**
- * Checks that the members leave a working primary alone: no member decides to be promoted, and the primary does not
- * decide to stop. Otherwise, promotions could follow each other without end.
+ * Checks that the members leave a working primary alone: no standby decides to promote itself, and the primary does not
+ * decide to stop. Otherwise, the cluster could fail over in an endless loop.
  * @returns a description of the problem, or undefined
  */
 export function restless({ native }: World, state: State): string | undefined {

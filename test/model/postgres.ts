@@ -94,13 +94,13 @@ export function walsendersOf({ senders, oldSenders }: Postgres): readonly Walsen
 function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly ModelStep[] {
   const { senders, oldSenders } = memberOf(state, id).postgres;
   if (oldSenders[standby] !== undefined) {
-    const what = `${nameOf(id)}: the old walsender for ${nameOf(standby)} ends`;
+    const what = `${nameOf(id)}: the old walsender for ${nameOf(standby)} exits`;
     return [
       reliable(what, withPostgres(state, id, { oldSenders: replaced(oldSenders, standby, undefined) })),
     ];
   }
   if (senders[standby] === undefined || memberOf(state, standby).postgres.upstream === id) return [];
-  const what = `${nameOf(id)}: the walsender for the disconnected standby ${nameOf(standby)} ends`;
+  const what = `${nameOf(id)}: the walsender for the disconnected standby ${nameOf(standby)} exits`;
   return [reliable(what, withSender(state, id, standby, undefined))];
 }
 
@@ -144,7 +144,7 @@ function replaced<T>(list: readonly T[], index: number, value: T): readonly T[] 
   return list[index] === value ? list : list.map((old, at) => (at === index ? value : old));
 }
 
-/** The state after all processes of PostgreSQL on this member have ended, and with them all its connections. */
+/** Returns the state after all PostgreSQL processes on this member have exited and their connections have closed. */
 export function goneDown(state: State, id: MemberId): State {
   const { postgres, manager, frozen, agent } = memberOf(state, id);
   const nothing = postgres.senders.map(() => undefined);

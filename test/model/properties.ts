@@ -6,12 +6,12 @@ import { none, releasedUpTo } from './synchronous.js';
 import { commitsIn, lettersOf, timelineOf } from './wal.js';
 
 /**
- * Checks what must be true in every state.
+ * Checks the invariants, which must hold in every state.
  * @returns a description of the problem, or undefined
  */
 export function broken(state: State): string | undefined {
-  // After etcd was restored from a backup, its list of promotable members may be outdated. Skip the checks until a
-  // member writes to etcd again, because only then has somebody acted on the outdated list.
+  // After etcd was restored from a backup, its list of promotable members may be outdated. That is harmless until a
+  // member acts on the list, so skip the checks until the next write to etcd.
   if (state.distrust !== 0) return undefined;
   return lost(state) ?? wronglyEntitled(state) ?? needlesslyWithdrawn(state);
 }
@@ -39,8 +39,8 @@ function wronglyEntitled({ record, members, acknowledged }: State): string | und
 }
 
 /**
- * When a primary dies, the standbys that may be promoted must keep this right, because one of these standbys should
- * become the next primary.
+ * When a primary dies, its promotable standbys must stay promotable, because one of them should become the next
+ * primary.
  */
 function needlesslyWithdrawn({ record, members }: State): string | undefined {
   for (const [id, { postgres }] of members.entries()) {

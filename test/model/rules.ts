@@ -2,44 +2,44 @@
  * The rules of the failover protocol. The model can leave out any rule, to show why this rule is needed. The
  * documentation uses the same numbers. A suffix, as in `3-flush`, names a part of a rule.
  *
- * "The record" is the key in etcd that says who is the primary and who may be promoted. "A write" changes this key.
- * "The barrier" is a value of synchronous_standby_names that makes all commits wait. "The agent" is pgcm's resource
- * agent for Pacemaker, and "the monitor call" is its periodic health check.
+ * "The record" is the key in etcd that says who is the primary and who may be promoted. A member that may be promoted
+ * is "entitled". "A write" is an update of this key. "The barrier" is a value of synchronous_standby_names that makes
+ * all commits wait. "The agent" is pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic health
+ * check.
  */
 export const rules = {
-  '1': 'after a write without an answer, only another compare-and-set shows whether the write took effect; a read does not',
+  '1': 'if etcd does not answer a write, the outcome is settled with another compare-and-set, not with a read',
   '1-before':
-    'supervise reads the revision for its compare-and-set before it changes synchronous_standby_names',
+    'supervise reads the etcd revision for its compare-and-set before it changes synchronous_standby_names',
   '2': 'synchronous_standby_names is changed only in a session that holds the advisory lock',
   '2-agent':
     'the agent removes its barrier (a setting that makes all commits wait) only in a session that holds the advisory lock',
   '2-own':
     'supervise changes the record only if the record names this member as the primary on the current timeline',
-  '3': 'a standby is entitled (may be promoted) only after a proof that the barrier makes every commit wait',
+  '3': 'before supervise entitles a standby, it proves that the barrier makes every commit wait',
   '3-count':
-    'the barrier asks for more standbys than can ever connect; it is not just a name that no standby has',
+    'the barrier requires more standbys than can ever connect, instead of just listing a dummy standby name',
   '3-slots': 'each standby has its own replication slot, so no standby has two walsenders',
   '3-copies':
-    'supervise replaces the names in synchronous_standby_names only after every walsender has read the barrier',
+    'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded',
   '3-flush':
     'a standby is entitled only after it has flushed all WAL that was written before the proof of rule 3',
   '3-sent': 'the position that a standby reports counts only if the primary has sent WAL up to this position',
   '4': 'to remove a standby, supervise changes the record first, and then synchronous_standby_names',
   '4-always': 'supervise writes the record before it removes any name from synchronous_standby_names',
   '5': 'a standby counts as disconnected only if a new connection to PostgreSQL shows no walsender for it',
-  '6': 'the primary acknowledges commits without a standby only if, according to the record, no standby may be promoted',
-  '7': 'a standby has the barrier in its own settings, so that after a promotion, its commits wait at first',
-  '8': 'a member is promoted only if, according to the record, it may be promoted',
-  '8-confirm': 'a new primary removes the barrier only after etcd has confirmed its promotion',
-  '9': 'no timeline number is used twice: each promotion takes a higher number than all promotions before',
+  '6': 'the primary falls back to asynchronous replication only if the record lists no entitled standby',
+  '7': 'a standby has the barrier in its own settings, so that commits wait from the moment it is promoted',
+  '8': 'a member is promoted only if the record lists it as entitled',
+  '8-confirm': 'a new primary removes the barrier only after its promotion is confirmed in etcd',
+  '9': 'no timeline number is used twice: each promotion takes a higher number than any earlier one',
   '9-rewind': 'pg_rewind copies only from the primary that the record names',
   '9-step-down': 'a new primary stops if its promotion cannot be confirmed',
   '10': 'a promotion does not need the shutdown checkpoint of the old primary, because this checkpoint may be lost',
   '11': 'the monitor call stops a primary if the record names another primary',
-  '11-timeline':
-    'the monitor call also stops a primary if the record names this primary with another timeline',
-  '15': 'a member removes itself from the record before pg_rewind changes its data',
-  '15-always': 'before pg_rewind, a member writes the record even if the record does not name this member',
+  '11-timeline': 'the monitor call also stops a primary whose timeline differs from the one in the record',
+  '15': 'a member removes itself from the record before it runs pg_rewind',
+  '15-always': 'before pg_rewind, a member always writes the record, even if there is no entry to remove',
   '17': 'a member that has seen a newer record does not trust an older one',
   '17-ask': 'before a member changes the record, it asks the others whether they have seen a newer one',
 } as const;

@@ -3,9 +3,9 @@ import { barrier, idle, ready } from './state.js';
 import type { World } from './world.js';
 
 /**
- * Simplifies a state: removes data that no process will use again, and ends operations that are certain to fail. So
- * states that differ only in such details become equal, and there are fewer states to explore. This does not change
- * which problems can happen.
+ * Normalises a state of the model: drops data that no process will use again, and aborts operations that are certain to
+ * fail. States that differ only in such details become equal, so the model checker has fewer states to explore. It
+ * still finds the same problems.
  */
 export function simplified(world: World, state: State): State {
   let members: Member[] | undefined;

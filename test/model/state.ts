@@ -4,7 +4,9 @@ import type { Commits, Wal } from './wal.js';
 export type MemberId = number;
 export const nobody = -1;
 
-/** A set of members, as bits. As a value of synchronous_standby_names, it can also contain `barrier` (see below). */
+/**
+ * A set of members, as a bit mask. As a value of synchronous_standby_names, it can also contain `barrier` (see below).
+ */
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
@@ -35,7 +37,7 @@ export interface Sender {
   readonly names: Names;
   /** The position that the standby has reported. */
   readonly flushed: number;
-  /** Whether the new primary lacks some WAL of this standby. This WAL belongs to an older timeline. */
+  /** Whether the standby has WAL from an older timeline that the primary does not have. */
   readonly diverged: boolean;
 }
 
@@ -57,19 +59,19 @@ export interface Postgres {
   readonly oldSenders: readonly (Sender | undefined)[];
   /** The primary from which this standby streams. */
   readonly upstream: MemberId;
-  /** Only for the checks: the standbys that were streaming and could be promoted when the postmaster was killed. */
+  /** The promotable standbys that were streaming when the postmaster was killed. Only properties.ts needs this. */
   readonly standbysAtCrash: Names;
 }
 
 /**
- * The replication manager in `pgcm supervise` on a primary. Its stages:
- * idle: no change is in progress
- * closing: the barrier is set, but the list still contains the old names
- * altered: the barrier and the new names are set; the manager checks with a test commit that commits wait
- * proven: the manager waits until the new standby has flushed enough WAL, and then writes the record
- * recorded: the record is written; the manager must still set synchronous_standby_names
- * rollback: exists only without rule 1
- * unrecorded: exists only without rule 4
+ * The replication manager in `pgcm supervise` on a primary. It changes the set of promotable standbys in stages:
+ * - idle: no change is in progress
+ * - closing: the barrier is set, but synchronous_standby_names still contains the old names
+ * - altered: the barrier and the new names are set; the manager checks with a test commit that commits wait
+ * - proven: the manager waits until the new standby has flushed enough WAL, and then writes the record
+ * - recorded: the record is written; the manager must still set synchronous_standby_names
+ * - rollback: a write got no answer, so the manager rereads the record (only if rule 1 in rules.ts is off)
+ * - unrecorded: synchronous_standby_names is changed, but the record is not written yet (only if rule 4 is off)
  */
 export interface Manager {
   readonly stage: 'idle' | 'closing' | 'altered' | 'proven' | 'recorded' | 'rollback' | 'unrecorded';
@@ -77,7 +79,7 @@ export interface Manager {
   readonly fresh: boolean;
   /** The manager has a connection to PostgreSQL that holds the advisory lock for synchronous_standby_names. */
   readonly session: boolean;
-  /** The members that may be promoted if the plan of the manager succeeds, including the primary. */
+  /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
   /**
    * The WAL position of the primary once the barrier was known to block all commits. A standby that has flushed up to
@@ -112,7 +114,10 @@ export interface Member {
 
 export interface State {
   readonly record: EntitlementRecord;
-  /** Writes to the record that got no answer, sorted. Each of them can take effect until another write succeeds. */
+  /**
+   * A sorted list of the writes that etcd has not answered. Any of them may still take effect, unless another write
+   * succeeds first.
+   */
   readonly late: readonly EntitlementRecord[];
   readonly members: readonly Member[];
   /** A backup of etcd, if there is one that can still be restored. */
@@ -127,7 +132,7 @@ export interface State {
 
 export interface Backup {
   readonly record: EntitlementRecord;
-  /** The members that have seen a newer record. They have stored its version number (the counter) outside of etcd. */
+  /** The members that have seen a newer record than this backup. They have stored its version number outside etcd. */
   readonly newer: Names;
 }
 

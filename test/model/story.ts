@@ -9,7 +9,10 @@ import { nameOf } from './state.js';
 import type { ModelStep, World } from './world.js';
 import { noFaults } from './world.js';
 
-/** Formats the result of the model checker: the events that lead to a problem, and their changes to etcd. */
+/**
+ * Formats the result of the model checker: the events that lead to a problem, and how each one changes the entitlement
+ * record.
+ */
 export function storyLines({ world, exploration }: Run): readonly string[] {
   const { finding } = exploration;
   if (finding.kind === 'nothing') return ['The model found no problem.'];
@@ -21,7 +24,7 @@ export function storyLines({ world, exploration }: Run): readonly string[] {
   if (finding.kind === 'stuck') {
     return [
       ...lines,
-      '  stuck: the record entitles a member, but no sequence of events leads to a primary that acknowledges commits',
+      '  stuck: the record lists a promotable member, but no sequence of events leads to a primary that acknowledges commits',
     ];
   }
   return [...lines, `  forbidden state: ${finding.why}`, ...consequence(world, finding.story)];
@@ -41,8 +44,8 @@ function stepLines(
 
 /**
  * A forbidden state may not harm clients yet: for example, a promotable standby lacks a commit. This function finds the
- * shortest continuation in which clients really lose that commit. It allows only crashes as further faults, and one
- * extra timeline.
+ * shortest continuation in which clients really lose that commit. The only faults that this search injects are crashes.
+ * It may use one more timeline than the original search.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;

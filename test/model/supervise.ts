@@ -28,7 +28,7 @@ export function namesFor({ bounds }: World, id: MemberId, entitled: Names): Name
   return standbys === 0 && bounds.strict ? barrier : standbys;
 }
 
-/** A `pgcm supervise` on one member: either the current process, or an old process that was frozen. */
+/** Models `pgcm supervise` on one member: either the current process, or an old process that was frozen. */
 export class Supervise {
   readonly world: World;
   readonly state: State;
@@ -108,10 +108,10 @@ export class Supervise {
   }
 
   /**
-   * Whether all walsenders are unable to release waiting commits. Each walsender has its own copy of
-   * synchronous_standby_names. It releases nothing if this copy contains the barrier, or lacks its standby. The real
-   * `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead, because the real
-   * barrier moves every standby to a later position in the list.
+   * Returns true if no walsender can release waiting commits. Each walsender has its own copy of
+   * synchronous_standby_names. A walsender can release commits only if its copy lists its own standby and has no
+   * barrier. The real `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead: the
+   * real barrier starts with dummy names, so a walsender that has loaded it shows a larger number there.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -120,13 +120,14 @@ export class Supervise {
   }
 
   /**
-   * Whether supervise must wait until each walsender has reloaded the list. With one synchronous standby, it need not.
+   * Whether supervise must wait until each walsender has reloaded the setting. This matters only with several
+   * synchronous standbys.
    */
   private seesCopies(): boolean {
     return this.world.rules['3-copies'] && this.world.bounds.standbys > 1;
   }
 
-  /** Like isClosed(), but each walsender must also have noticed if its standby was removed from the list. */
+  /** Like isClosed(), but also requires that the walsenders of removed standbys have loaded the new list. */
   private isSettled(): boolean {
     const { wanted } = this.manager;
     const counts = ({ names, standby }: Walsender) => !has(wanted, standby) && has(names, standby);
@@ -148,7 +149,8 @@ export class Supervise {
   }
 
   /**
-   * Removes a synchronous standby. Rule 4: etcd must stop listing it as promotable before commits stop waiting for it.
+   * Removes a synchronous standby. Rule 4: remove it from the entitlement record in etcd first, and from
+   * synchronous_standby_names second.
    */
   shrink(wanted: Names, why: string): readonly ModelStep[] {
     if (this.world.rules['4']) return this.record(wanted, why);
@@ -211,9 +213,9 @@ export class Supervise {
   }
 
   /**
-   * Used only if the model leaves out rule 1. If etcd did not answer a write, supervise reads the key again. If the
-   * write is not there, supervise undoes its change of synchronous_standby_names. This is unsafe, because the write may
-   * still take effect later.
+   * Used only when rule 1 (see rules.ts) is switched off. After a write that etcd did not answer, supervise rereads the
+   * entitlement record. If the write is not there, supervise undoes its change of synchronous_standby_names. This is
+   * unsafe, because the write may still take effect later.
    */
   settleByReading(): ModelStep {
     return this.manager.fresh && this.maySet()

@@ -13,21 +13,23 @@ export const none = -1;
 /**
  * The position up to which PostgreSQL releases waiting commits, for synchronous_standby_names = FIRST n (all n names).
  *
- * PostgreSQL does not check that each name is connected. Instead, each walsender looks at all walsenders:
- * - It selects the walsenders whose own copy of the list contains their standby. A standby with two walsenders counts
- *   twice.
- * - It sorts the selected walsenders by their places in their own copies, and takes the first n.
+ * PostgreSQL does not check that each name is connected. Each walsender has its own copy of the setting, and decides on
+ * its own:
+ * - It selects every walsender that finds its standby in its own copy of the setting. A standby with two walsenders
+ *   counts twice.
+ * - It sorts the selected walsenders by sync_priority, and takes the first n.
  * - If it finds n walsenders, including itself, it releases commits up to the lowest position of these n.
  *
- * If two walsenders have the same place, PostgreSQL does not define their order. The model uses the order in which more
- * commits are released.
+ * If two walsenders have the same priority, their order is undefined. The model picks the order that releases the most
+ * commits.
  */
 export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): number {
   let released = none;
   for (const own of walsenders) {
     if (!has(own.names, own.standby)) continue;
-    // pgcm blocks all commits with FIRST 1000 (names). Without rule 3-count (rules.ts), it would only add an unknown
-    // name, as in FIRST 2 (b, barrier). But two connections of b satisfy that value.
+    // To block all commits, pgcm sets FIRST 1000 (names). Without rule 3-count (rules.ts), it would only add a dummy
+    // standby name, as in FIRST 2 (b, barrier). That is not enough: two connections from standby b would satisfy FIRST
+    // 2.
     if (rules['3-count'] && (own.names & barrier) !== 0) continue;
     const first = candidates(walsenders, own).slice(0, count(own.names));
     if (first.length < count(own.names) || !first.includes(own)) continue;

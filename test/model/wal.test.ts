@@ -2,7 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { canStream, commitsIn, lettersOf, rewound, timelineOf } from './wal.js';
 
-test('the WAL shows the timeline and the commits', () => {
+// A WAL is written as a string: each letter is a commit, and each digit starts the timeline with that number.
+
+test('the timeline and the commits can be read from a WAL string', () => {
   assert.equal(timelineOf(''), 1);
   assert.equal(timelineOf('ab'), 1);
   assert.equal(timelineOf('ab2c4d'), 4);

@@ -1,13 +1,13 @@
 /**
- * The write-ahead log of a member, as a text with one character for each entry. A letter is a commit, a digit is the
- * start of the timeline with this number, and `.` is a shutdown checkpoint. PostgreSQL compares only positions and
- * timeline numbers. The letters show whether the data is really the same.
+ * The write-ahead log of a member, as a string with one character per WAL record. A letter is a commit, a digit is the
+ * start of the timeline with this number, and `.` is a shutdown checkpoint. PostgreSQL compares two logs only by
+ * position and timeline number. The letters let the model check whether they really contain the same commits.
  */
 export type Wal = string;
 
 export const shutdownCheckpoint = '.';
 
-/** A set of commits, as bits. Bit 0 is commit `a`, bit 1 is commit `b`, and so on. */
+/** A set of commits, as a bit mask. Bit 0 is commit `a`, bit 1 is commit `b`, and so on. */
 export type Commits = number;
 
 const firstLetter = 'a'.charCodeAt(0);
@@ -66,7 +66,7 @@ export function canStream(wal: Wal, source: Wal): boolean {
 
 /**
  * Whether a diverged standby can connect to `source` for a moment. This happens if the source knows the standby's
- * timeline. The walsender then sends the rest of that timeline and ends.
+ * timeline. The walsender then sends the rest of that timeline and exits.
  */
 export function connectsBriefly(wal: Wal, source: Wal): boolean {
   const starts = history(source);

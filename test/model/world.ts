@@ -10,15 +10,15 @@ export interface Faults {
   readonly orphans: boolean;
   /** A replication connection breaks. The walsender may keep running. */
   readonly cut: boolean;
-  /** The maximum number of unanswered writes to etcd at one time. Such a write may still take effect later. */
+  /** How many writes to etcd can be unanswered at the same time. Such a write may still take effect later. */
   readonly doubt: number;
   /** `pgcm supervise` freezes in the middle of a change. A new process takes over, and later the old one continues. */
   readonly successor: boolean;
-  /** Without fencing: the cluster manager may promote a member while the primary is running. */
+  /** There is no fencing, so the cluster manager may promote a member while the old primary is still running. */
   readonly unfenced: boolean;
   /** The cluster manager may demote the primary. */
   readonly move: boolean;
-  /** etcd can be restored from a backup that was made at any time. */
+  /** etcd can be restored from a backup of any age. */
   readonly restore: boolean;
   /** How many members can be lost for ever. */
   readonly losses: number;
@@ -41,7 +41,7 @@ export interface Bounds {
   readonly members: number;
   /** sync-standbys: the maximum number of synchronous standbys. */
   readonly standbys: number;
-  /** The maximum number of commits that all clients make together. */
+  /** The maximum total number of commits, across all clients. */
   readonly commits: number;
   /** The highest timeline number. */
   readonly timelines: number;
@@ -51,7 +51,7 @@ export interface Bounds {
 
 export interface World {
   readonly rules: Rules;
-  /** The rules by which pgcm chooses its next action if it runs PostgreSQL itself. Undefined with Pacemaker. */
+  /** The decision table that chooses pgcm's next action in a native cluster. It is not set for a Pacemaker cluster. */
   readonly native?: readonly Decision[] | undefined;
   readonly bounds: Bounds;
 }

@@ -9,7 +9,10 @@ import { packageFile } from '../../src/util/package-root.js';
 
 export type Pairs = Readonly<Record<string, string>>;
 
-/** A parsed Pacemaker configuration. Tests use it to check that the crm and pcs versions configure the same cluster. */
+/**
+ * A parsed Pacemaker configuration. Tests use it to check that the scripts generated for crm and for pcs are
+ * equivalent.
+ */
 export interface Meaning {
   readonly resource: string;
   readonly properties: Pairs;
@@ -50,7 +53,7 @@ function crmMeaning(text: string): Meaning {
 
 function pcsMeaning(text: string): Meaning {
   const calls = pcsCalls(text).map((words) => words.filter((word) => word !== '--force').slice(2));
-  /** Finds all calls that begin with the words in `start`, and returns their other words. */
+  /** Finds all calls that begin with the words in `start`, and returns their remaining arguments. */
   const after = (...start: readonly string[]): readonly string[] =>
     calls
       .filter((words) => start.every((word, index) => words[index] === word))
@@ -64,7 +67,7 @@ function pcsMeaning(text: string): Meaning {
     properties: pairs(after('property', 'set')),
     parameters: pairs(parts.find(([name]) => name === 'params')?.[1] ?? []),
     meta: pairs(parts.find(([name]) => name === 'meta')?.[1] ?? []),
-    // The command "resource promotable" sets this value itself.
+    // The command "pcs resource promotable" implies promotable=true.
     clone: { ...pairs(after('resource', 'meta', clone)), promotable: 'true' },
     operations: operationsOf(parts),
   };
@@ -176,11 +179,11 @@ export function playgroundMeaning(members: string, fencing: 'playground' | 'none
   const operations = at(primitive, 'operations', 'op') as readonly Pairs[];
   return {
     resource: `${String(at(clone, 'id'))} of ${String(at(primitive, 'id'))}`,
-    // The other properties depend on the hosts of the playground, for example on their fencing and their CPU cores.
+    // Compare only these properties. The rest depend on the playground's hosts (fencing, number of CPU cores).
     properties: pick(properties, ['no-quorum-policy', 'start-failure-is-fatal', 'transition-delay']),
     parameters: nvpairs(at(primitive, 'instance_attributes')),
     meta: nvpairs(at(primitive, 'meta_attributes')),
-    // A clone inherits the default values for all resources. Values of the clone itself replace the default values.
+    // A clone inherits the resource defaults (rsc_defaults). Its own meta attributes override them.
     clone: { ...defaults, ...nvpairs(at(clone, 'meta_attributes')) },
     operations: Object.fromEntries(
       operations.map(({ id, name = '', ...rest }) => operation(id === undefined ? '' : name, rest)),
@@ -203,7 +206,7 @@ export function agentDefaults(): Pairs {
 }
 
 /**
- * The timeouts that the meta-data of the agent recommends. Pacemaker's old role name Master is replaced by Promoted.
+ * The timeouts recommended in the agent's meta-data. Pacemaker's old role name Master is replaced by Promoted.
  */
 export function agentTimeouts(): Pairs {
   const actions = at(metaData(), 'resource-agent', 'actions', 'action') as readonly Pairs[];

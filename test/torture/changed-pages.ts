@@ -12,8 +12,8 @@ const fillBuffers = `
   INSERT INTO filler SELECT i, repeat('x', 7000) FROM generate_series(1, 10000) i ON CONFLICT DO NOTHING;
   CHECKPOINT`;
 /**
- * Updates old_rows. Then reads the large table several times, to evict the changed pages from shared_buffers. So
- * PostgreSQL writes these pages to disk without a checkpoint.
+ * Updates old_rows. Then reads the large table several times, to evict the changed pages from shared_buffers. Eviction
+ * writes them to disk without a checkpoint.
  */
 const changeOldRows = `
   SET synchronous_commit = local; SET enable_seqscan = off; SET enable_bitmapscan = off;
@@ -21,9 +21,9 @@ const changeOldRows = `
   SELECT count(content) FROM generate_series(1, 7) AS n, LATERAL (SELECT content FROM filler WHERE id > 0 * n) AS one`;
 
 /**
- * Cuts the primary off from all other nodes. Then changes old rows on this primary, and makes PostgreSQL write the
- * changed pages to disk. The new primary never gets these changes, and its WAL does not overwrite these pages. So the
- * old primary needs pg_rewind or a new base backup.
+ * Cuts the primary off from all other nodes. Then updates old_rows on the isolated primary, and makes PostgreSQL write
+ * the changed pages to disk. The new primary never gets these changes, and its WAL does not overwrite these pages. So
+ * the old primary needs pg_rewind or a new base backup.
  */
 export async function changedPages(site: Site): Promise<ActiveFault | undefined> {
   const primary = await site.primary();

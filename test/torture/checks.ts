@@ -11,8 +11,8 @@ const maxExamples = 5;
 
 /**
  * Checks that no row is lost, that two primaries never acknowledged writes at the same time, and that the standbys have
- * not diverged. If pgcm decides who may be promoted, this function also checks the list of these members in etcd. All
- * this must be right whenever the cluster is healthy. @returns one sentence for each violation
+ * not diverged. If `agent` is 'pgcm', it also checks the entitlement record in etcd. A healthy cluster must pass all
+ * these checks. Returns one message per violation.
  */
 export async function violations(site: Site, agent: AgentName): Promise<readonly string[]> {
   const primary = await site.primary();
@@ -69,7 +69,7 @@ async function standbyViolations(
         );
         if (there !== here)
           return [
-            `the standby ${standby} has diverged: the sum of its old rows is ${here}, but ${there} on ${primary}`,
+            `the standby ${standby} has diverged: sum(v) of the table old_rows is ${here} there, but ${there} on ${primary}`,
           ];
         return lacks.length + more.length === 0
           ? []
@@ -84,7 +84,7 @@ async function standbyViolations(
   return found.flat();
 }
 
-/** Checks the record in etcd that names the members that may be promoted. */
+/** Checks the entitlement record in etcd, which lists the members that may be promoted. */
 async function recordViolations({ cluster }: Site, primary: string): Promise<readonly string[]> {
   const key = '/pgcm/entitlement';
   const text = await cluster.etcdctl('get', '--print-value-only', key);

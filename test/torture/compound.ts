@@ -10,8 +10,8 @@ import { cutPower, type ActiveFault } from './power.js';
 
 const changeMs = 4_000;
 /**
- * How long clients write while one standby is cut off. Commits do not wait for this standby. The time is short, so that
- * `pgcm supervise` does not notice yet that this standby is cut off.
+ * How long clients write while one standby is cut off. Commits do not wait for this standby. The time must be too short
+ * for `pgcm supervise` to notice that the standby is cut off.
  */
 const behindMs = 700;
 /** Writes WAL. Unlike a commit of data, this statement does not wait for a standby. */
@@ -20,8 +20,8 @@ const wal = (megabytes: number): string =>
 const lastWal = wal(4);
 const commonWal = wal(2);
 /**
- * How long the test waits for the connected standby to receive the WAL. The time is short, so that `pgcm supervise`
- * does not notice yet that the other standby is cut off.
+ * How long divergedStandby() waits for new WAL to replicate. The time must be too short for `pgcm supervise` to notice
+ * that one standby is cut off.
  */
 const lastWalMs = 500;
 const entitledAgainMs = 8_000;
@@ -52,9 +52,9 @@ export async function powerAtChange(site: Site, fault: PlannedFault): Promise<Ac
 
 /**
  * The asynchronous standby is cut off from the primary, and misses the newest commits. Then PostgreSQL on the
- * synchronous standby is killed. A bug could now allow the promotion of the cut-off standby. At this moment, the
- * primary loses its power. The node that is promoted must have every acknowledged commit. (The test does not freeze the
- * cut-off standby instead, because the socket of a frozen process still receives data.)
+ * synchronous standby is killed. A bug could now allow the promotion of the cut-off standby. At that point, the primary
+ * loses power. The node that is promoted must have every acknowledged commit. (Freezing the asynchronous standby would
+ * not make it miss commits, because the socket of a frozen process still receives data.)
  */
 export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -80,8 +80,8 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
 /**
  * The last WAL of the primary reaches only the asynchronous standby. Then the primary loses its power, and the
  * synchronous standby is promoted without this WAL. So the asynchronous standby has diverged. For a while, this standby
- * reports a higher position than the new primary has reached. As soon as etcd again lists a standby that may be
- * promoted, the new primary loses its power, too.
+ * reports a higher LSN than the new primary has reached. As soon as etcd lists a promotable standby again, the new
+ * primary loses its power, too.
  */
 export async function divergedStandby(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -91,7 +91,8 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
   // begin a new WAL file before the fork.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
   // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer, it
-  // appears as `streaming`. To prolong this misleading state, write some WAL now, and throttle the future primary.
+  // appears as `streaming`. To prolong this misleading state, write some WAL now, and throttle the future primary's
+  // network.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);

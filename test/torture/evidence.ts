@@ -11,7 +11,7 @@ const logs = [
   '/var/log/corosync/corosync.log',
 ];
 
-/** Writes files for people to read: the logs of all hosts that are switched on, and the state of the cluster. */
+/** Saves the state of the cluster and the logs of all running hosts in `folder`, for debugging. */
 export async function collectEvidence(site: Site, folder: string): Promise<void> {
   mkdirSync(folder, { recursive: true });
   for (const { name, power } of await site.hosts()) {

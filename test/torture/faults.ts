@@ -9,7 +9,10 @@ import { cutPower, type ActiveFault } from './power.js';
 import { pick } from './random.js';
 import type { Site } from './site.js';
 
-/** Injects a fault. Returns undefined if the target does not exist at the moment, for example a primary. */
+/**
+ * Injects a fault. Returns undefined if there is nothing to break, for example if the fault needs a primary and the
+ * cluster currently has none.
+ */
 export async function startFault(
   site: Site,
   fault: PlannedFault,
@@ -103,7 +106,7 @@ async function cutBetween(
   };
 }
 
-/** All processes of the host stop at once, and the host is silent, as if a hypervisor had paused the virtual machine. */
+/** Freezes all processes on the host and cuts its network, as if a hypervisor had paused the virtual machine. */
 async function freezeHost(site: Site, victim: string | undefined): Promise<ActiveFault | undefined> {
   if (victim === undefined) return undefined;
   const { playground } = site.cluster;
@@ -114,7 +117,7 @@ async function freezeHost(site: Site, victim: string | undefined): Promise<Activ
     description: `${victim} is frozen`,
     end: async () => {
       await Promise.all([playground.heal(victim), signalAll('CONT')]);
-      return `${victim} continues`;
+      return `${victim} is no longer frozen`;
     },
   };
 }
@@ -131,14 +134,14 @@ async function fullDisk(site: Site, victim: string | undefined): Promise<ActiveF
   };
 }
 
-/** Starts a switchover and does not wait for its end, so that other faults happen during the switchover. */
+/** Starts a switchover in the background, so that other faults can strike while it runs. */
 function move(site: Site, say: (what: string) => void, signal: AbortSignal): Promise<ActiveFault> {
   const run = runFailover(site.cluster.playground, 'client01', { format: 'json', signal }).then(
     ({ status, started, ended, lines }) => {
       const last = lines.findLast(({ event }) => event === 'failover.end');
       const message = last?.fields['msg'];
       const text = (typeof message === 'string' ? message : (lines.at(-1)?.text ?? '')).slice(0, 160);
-      say(`pgcm failover ended with status ${status} after ${Math.round(ended - started)} ms: ${text}`);
+      say(`pgcm failover exited with status ${status} after ${Math.round(ended - started)} ms: ${text}`);
     },
     (error: unknown) => say(`pgcm failover could not be started, or was aborted: ${messageOf(error)}`),
   );
@@ -165,7 +168,7 @@ async function processFault(
     description: `${process} is frozen`,
     end: async () => {
       await site.attempt(victim, 'sh', '-c', `kill -CONT ${pids} 2>/dev/null`);
-      return `${target} on ${victim} continues`;
+      return `${target} on ${victim} is no longer frozen`;
     },
   };
 }

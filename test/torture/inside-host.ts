@@ -2,14 +2,13 @@ import type { ProcessName } from './kinds.js';
 import type { Site } from './site.js';
 
 /**
- * Faults that are caused by commands on the host itself. If the host loses its power, all these faults end, except a
- * full disk.
+ * Injects faults by running commands on a host. A power cycle clears all of these faults except a full disk.
  */
 
 /** A shell pattern. It matches one directory, because each host has only one version of PostgreSQL. */
 const dataDirectory = '/var/lib/postgresql/*/main';
 const filler = '/var/lib/postgresql/filler';
-/** Prints the state of every process. If a process ends in the meantime, the command leaves it out. */
+/** Prints the state of every process. Processes that exit while the command runs are skipped. */
 const allProcesses = 'cat /proc/[0-9]*/stat 2>/dev/null';
 /** A MAC address that no host has. */
 const nowhere = '02:00:00:00:00:99';
@@ -51,8 +50,8 @@ function pidsOf(name: ProcessName | 'all of postgres'): string {
 export type Reach = 'one way' | 'both ways';
 
 /**
- * Packets from one node to another node get lost, because the first node sends them to a MAC address that does not
- * exist. With `both ways`, packets in the opposite direction also get lost.
+ * Drops the packets from one node to another, by giving the sender a wrong ARP entry. If `reach` is 'both ways',
+ * packets in the opposite direction are dropped too.
  * @returns a function that ends this fault
  */
 export async function misroute(
@@ -82,7 +81,7 @@ export async function misroute(
   };
 }
 
-/** Limits what the host sends to 20 Mbit/s. Its packets wait in a queue. */
+/** Limits the host's outgoing traffic to 20 Mbit/s. Excess packets are queued. */
 export async function sendSlowly(site: Site, host: string): Promise<void> {
   const limit = ['rate', '20mbit', 'burst', '20kb', 'limit', '8mb'];
   await site.attempt(host, 'tc', 'qdisc', 'replace', 'dev', 'eth0', 'root', 'tbf', ...limit);

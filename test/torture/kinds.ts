@@ -52,12 +52,12 @@ export const openers: readonly FaultKind[] = [
   'changed pages',
 ];
 
-/** The shortest and the longest time that a fault of this kind lasts, in milliseconds. 0: the fault ends by itself. */
+/** Returns the minimum and maximum duration of a fault in milliseconds, or [0, 0] if the fault ends by itself. */
 export function spanOf(kind: FaultKind): readonly [least: number, most: number] {
   if (/^power|successor|claim|diverged/.test(kind)) return [500, 12_000];
   if (/^(cut|changed)/.test(kind)) return [300, 12_000];
   if (kind.startsWith('stop')) return [300, 12_000];
-  // Stay below 10 s. After that time, the host's watchdog, which keeps running, would restart the frozen services.
+  // The host's watchdog is not frozen, and would restart the frozen services after 10 s. Stay below that.
   if (kind === 'freeze host') return [300, 8_000];
   if (kind === 'full disk') return [2_000, 8_000];
   if (kind === 'cold start') return [500, 5_000];

@@ -1,6 +1,6 @@
 import type { Acknowledged } from './records.js';
 
-/** These functions find lost rows, conflicts and pauses in the list of acknowledged writes. */
+/** These functions find lost rows, split brain and write stalls in the list of acknowledged writes. */
 
 /** @returns the acknowledged rows that do not exist any more */
 export function lost(
@@ -14,7 +14,8 @@ export function lost(
  * Finds primaries that acknowledged writes at the same time. There are two cases:
  * - Two servers acknowledged writes on the same timeline.
  * - A server acknowledged a write on an older timeline, and this write was sent after the first acknowledgement on a
- *   newer timeline. A write that was sent earlier does not count, because its answer can be late.
+ *   newer timeline. A write that was sent earlier does not count, because its acknowledgement may simply have been
+ *   delayed.
  * @returns one sentence for each conflict
  */
 export function conflicts(acknowledged: readonly Acknowledged[]): readonly string[] {
@@ -40,7 +41,7 @@ export function conflicts(acknowledged: readonly Acknowledged[]): readonly strin
   return [...shared, ...late];
 }
 
-/** The time in which one server acknowledged writes on one timeline. */
+/** The period during which one server acknowledged writes on one timeline. */
 export interface PrimaryPeriod {
   readonly server: string;
   readonly timeline: number;

@@ -1,4 +1,4 @@
-/** `npm run torture`: causes random faults in a real cluster, and checks that no acknowledged row is lost. */
+/** `npm run torture`: injects random faults into a real cluster, and checks that no acknowledged commit is lost. */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { runProgram } from '../../bench/program.js';

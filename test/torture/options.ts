@@ -10,10 +10,11 @@ export const help = `Usage: npm run torture -- [OPTIONS]
 This test causes random faults in a real cluster on this machine, several at the same time, while clients write to the
 cluster. After each series of faults, the cluster must recover without help. Then the test checks that every
 acknowledged row still exists, and that two primaries never acknowledged writes at the same time (docs/torture.md).
+A failed check is called a violation.
 
 Options (default values are in parentheses)
-  --minutes N    start no new series of faults after N minutes (10); on a slow machine, the test may need twice as long
-  --seed N       number that decides which faults happen; use the number of an earlier run to repeat its faults;
+  --minutes N    start new series of faults for N minutes (10); on a slow machine, the run may take 2 x N minutes
+  --seed N       seed that decides which faults happen; reuse the seed of an earlier run to replay its faults;
                  the default is random
   --cluster KIND cluster manager: pacemaker or native (pacemaker); native has no fencing
   --fencing off  test a cluster without fencing (by default, the cluster has fencing)
@@ -86,7 +87,7 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
     throw new UsageError(`--opener: '${opener}' is not possible with --cluster ${cluster}`);
   if (cluster === 'native' && agent === 'stock')
     throw new UsageError(
-      '--agent stock needs --cluster pacemaker, because pgcm itself runs PostgreSQL with native',
+      '--agent stock needs --cluster pacemaker, because a native cluster has no resource agent',
     );
   return {
     ...{ opener, cluster, agent, plant, out, name, keep },

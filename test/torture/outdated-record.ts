@@ -14,8 +14,9 @@ const nobodyMs = 5_000;
 /**
  * Checks that a restore of etcd does not lead to a wrong promotion. etcd holds a record of the members that may be
  * promoted. The test restores a backup whose record lists a standby that has since missed commits. Then the primary
- * loses its power. pgcm must promote nobody until the test runs `pgcm adopt` on the other standby, which has every
- * commit. The cluster must be healthy when the test begins. Returns what went wrong, or undefined if the test passed.
+ * loses power. pgcm must not promote any member. Finally, the test runs `pgcm adopt` to write a new record that names
+ * the other standby, which has every commit. The cluster must be healthy when the test begins. Returns what went wrong,
+ * or undefined if the test passed.
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -32,7 +33,9 @@ export async function testOutdatedRecord(
   say(`etcd was restored from a backup; according to the record in this backup, ${removed} may be promoted`);
   site.held.add(primary);
   await cluster.playground.kill(primary);
-  say(`${primary} lost its power; now nobody may be promoted, because ${successor} has seen a newer record`);
+  say(
+    `${primary} lost its power; no promotion is expected, because ${successor} knows that the record is outdated`,
+  );
   await site.wait(nobodyMs);
   const promoted = await promotedOf(site, [removed, successor]);
   if (promoted !== undefined) return `${promoted} was promoted, although the record in etcd is outdated`;
@@ -78,9 +81,9 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 }
 
 /**
- * Repeats `pgcm adopt` until it succeeds. The command refuses during the first seconds, because etcd still shows the
- * old primary as running. Each attempt gets a long timeout: a killed attempt might already have written the record, and
- * all later attempts would then be refused.
+ * Retries `pgcm adopt` until it succeeds. The command fails for the first few seconds, because etcd still shows the old
+ * primary as running. Each attempt gets a long timeout: a killed attempt might already have written the record, and all
+ * later attempts would then be refused.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);
@@ -89,7 +92,7 @@ async function adopt({ cluster }: Site, node: string): Promise<void> {
   await eventually(adopted, { limit, every: 1_000, what: `pgcm adopt ${node} succeeds` });
 }
 
-/** @returns t or f, or an empty text if PostgreSQL does not answer */
+/** @returns 't' or 'f', or an empty string if PostgreSQL does not answer */
 async function isInRecovery(site: Site, node: string): Promise<string> {
   const { stdout } = await site.attempt(node, ...asPostgres('psql', '-XAtc', 'select pg_is_in_recovery()'));
   return stdout.trim();

@@ -60,7 +60,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'promoted-by-position',
-    says: 'a standby may be promoted even if the record in etcd does not allow this, and such a standby is even preferred',
+    says: 'a standby that is missing from the entitlement record can be promoted, and is even preferred',
     clusters: ['pacemaker'],
     edits: [
       {
@@ -87,7 +87,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'degraded-before-record',
-    says: 'when a standby is lost, the primary acknowledges commits alone while the record in etcd still entitles this standby',
+    says: 'when a standby is lost, the primary acknowledges commits alone while the entitlement record still lists this standby',
     clusters,
     edits: [
       {
@@ -115,7 +115,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'claim-without-asking',
-    says: 'a member that wants to become the primary does not ask the other members whether the record in etcd is outdated',
+    says: 'a member that wants to become the primary does not ask the other members whether the entitlement record is outdated',
     clusters: ['native'],
     edits: [
       {
@@ -127,7 +127,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'standby-trusted-early',
-    says: 'a standby with WAL that the primary never had may be promoted',
+    says: 'a standby can be promoted even though it has WAL that the primary never had',
     clusters: ['native'],
     edits: [
       {
@@ -161,7 +161,7 @@ export const plants: readonly Plant[] = [
   },
 ];
 
-/** The parts of a checkout that the hosts need. */
+/** The parts of a checkout that the hosts of the test cluster need. */
 const parts = [
   ...['agent', 'docker', 'proto', 'templates', 'node_modules', 'package.json'],
   ...['dist/src', 'dist/bench', 'dist/playground', 'dist/test'],

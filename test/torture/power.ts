@@ -6,7 +6,7 @@ import type { Site } from './site.js';
 export interface ActiveFault {
   /** Describes the fault, for the log of the test. */
   readonly description: string;
-  /** Ends the fault, and describes this for the log of the test. Missing if the fault ends by itself. */
+  /** Ends the fault, and returns a message for the test log. A fault that clears on its own has no `end`. */
   readonly end?: () => Promise<string | undefined>;
 }
 

@@ -3,8 +3,8 @@ import { pick } from './random.js';
 import type { Site } from './site.js';
 
 /**
- * The etcd key of the record that names the members that may be promoted: the primary and the "entitled" standbys. An
- * entitled standby has every acknowledged commit.
+ * The etcd key of the entitlement record, which lists the members that may be promoted: the primary and the "entitled"
+ * standbys. An entitled standby has every acknowledged commit.
  */
 const recordKey = '/pgcm/entitlement';
 const etcdctl = ['env', 'ETCDCTL_API=3', 'etcdctl'] as const;
@@ -33,7 +33,7 @@ export async function readRecord(site: Site): Promise<string> {
   return stdout;
 }
 
-/** The members that this record entitles, sorted by name. */
+/** The members that `record` lists as entitled, sorted by name. */
 export function entitledIn(record: string): readonly string[] {
   const names = /"entitled":\{(.*?)\}/.exec(record)?.[1] ?? '';
   return [...names.matchAll(/"([^"]+)":/g)].map(([, name = '']) => name).sort();
@@ -45,7 +45,8 @@ export async function recordChange(site: Site, withinMs: number): Promise<boolea
 }
 
 /**
- * Watches the record until a new value satisfies `fits`, and returns this value. Returns undefined after `withinMs`.
+ * Watches the record until a new value satisfies `fits`, and returns this value. Returns undefined on timeout
+ * (`withinMs`).
  */
 export async function recordThat(
   site: Site,

@@ -6,7 +6,7 @@ export class Random {
     this.#state = seed >>> 0;
   }
 
-  /** A number from 0 to below 1. */
+  /** Returns a number in the range [0, 1). */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = this.#state;
@@ -25,7 +25,7 @@ export class Random {
   }
 }
 
-/** Selects an item with a random number from 0 to below 1. */
+/** Uses `draw`, a random number in the range [0, 1), to select an item. */
 export function pick<T>(draw: number, items: readonly T[]): T | undefined {
   return items[Math.floor(draw * items.length)];
 }

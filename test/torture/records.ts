@@ -1,6 +1,6 @@
 /** The results that the clients of the torture test print, one JSON object per line. Times come from machineClock(). */
 
-/** An insert that was answered without a warning. After this answer, the row must always exist. */
+/** An insert that succeeded without a warning. Its row must never be lost. */
 export interface Acknowledged {
   readonly kind: 'acknowledged';
   readonly client: number;
@@ -23,7 +23,7 @@ export interface Warned {
   readonly message: string;
 }
 
-/** An insert or an attempt to connect that failed. */
+/** A failed insert or a failed connection attempt. */
 export interface Refused {
   readonly kind: 'refused';
   readonly client: number;

@@ -8,9 +8,9 @@ import { seconds } from './timeline.js';
 const healthyMs = 5_000;
 const pollMs = 400;
 const quickPollMs = 100;
-/** After one node was switched off, the clients of the other nodes must get answers within this time. */
+/** When one node is switched off, the clients of the other nodes must get answers within this time. */
 const withoutOneMs = 30_000;
-/** Time limit for the recovery. It starts when the last host is on and the last network link works again. */
+/** Time limit for the recovery. The clock starts once all hosts and network links are up again. */
 const recoveryMs = 60_000;
 /**
  * The time limit for the recovery with Pacemaker's stock `pgsql` agent. It is longer, because this agent leaves a lock
@@ -20,8 +20,8 @@ const stockRecoveryMs = 180_000;
 
 export interface Recovery {
   /**
-   * After a series of faults: the time from the end of the last fault until the cluster was healthy. In
-   * testWithoutOneNode(): the time from the loss of the node until the clients of the other nodes got answers.
+   * waitUntilHealthy() reports the time from the end of the last fault until the cluster was healthy.
+   * testWithoutOneNode() reports the time from the loss of the node until the clients of the other nodes got answers.
    */
   readonly ms: number;
   /** If the cluster did not recover in time, this text says what the test was still waiting for. */
@@ -75,8 +75,8 @@ async function describeHosts(site: Site): Promise<string> {
 
 /**
  * Switches off one node of a healthy cluster, and waits until all clients of the other nodes get answers again. The
- * clients must get answers while the node is still off, because the other nodes have a quorum, and one of these nodes
- * may be promoted.
+ * cluster must recover while the node is still off: the remaining nodes have a quorum, and at least one of them is
+ * eligible for promotion.
  */
 export async function testWithoutOneNode(
   site: Site,

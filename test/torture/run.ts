@@ -23,7 +23,10 @@ const spareSeconds = 1_200;
 const followMs = 250;
 const quickSwitchOnMs = 1_000;
 const minFaultsPerMinute = 6;
-/** A run of at least this many minutes must include every kind of fault, unless it uses `--opener`. */
+/**
+ * A run of at least this many minutes must include every kind of fault, unless `--opener` makes each storm (burst of
+ * faults) start with the same kind.
+ */
 const minutesForAll = 10;
 
 export interface TortureResult {
@@ -36,7 +39,10 @@ export interface TortureResult {
 /** On a slow machine, the test may extend the requested duration by up to this factor. */
 const maxExtension = 2;
 
-/** Alternates between storms (many faults) and checks until the time is over, or until it finds a violation. */
+/**
+ * Runs a series of storms (bursts of faults), and checks the cluster after each one. Stops when the time is up or a
+ * check finds a violation, such as a lost commit.
+ */
 export async function torture(
   cluster: Cluster,
   options: TortureOptions,
@@ -87,7 +93,7 @@ class TortureRun {
     private readonly signal: AbortSignal,
   ) {}
 
-  /** Runs storms until the time is over, or until there are violations. @returns these violations */
+  /** Runs storms until the time is up or a check fails. @returns the violations found */
   async run(): Promise<readonly string[]> {
     const schedule = new FaultSchedule(this.options.seed, this.options.cluster, this.options.opener);
     const first = await this.#recover();
@@ -107,7 +113,7 @@ class TortureRun {
     return violation === undefined ? this.#recover() : [violation, ...(await this.#checkAnyway())];
   }
 
-  /** On a slow machine, the run may take up to twice the requested time, until enough faults have happened. */
+  /** If a slow machine has produced too few faults, the run is extended to at most twice the requested time. */
   #shouldContinue(): boolean {
     const minutes = (machineClock() - this.#start) / minuteMs;
     if (minutes < this.options.minutes) return true;
@@ -117,7 +123,7 @@ class TortureRun {
   /** A run with too few faults proves nothing, so it counts as failed. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
-    // The minimum depends on the requested duration. The real duration is longer on a slow machine.
+    // Use the requested duration, not the elapsed time, so that extending the run does not raise the minimum.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
     const missing =

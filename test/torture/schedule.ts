@@ -7,7 +7,10 @@ export interface PlannedFault {
   readonly kind: FaultKind;
   /** How long the fault lasts, in milliseconds. */
   readonly lasts: number;
-  /** Random numbers in [0, 1). They select the hosts only when the fault starts, because roles change in a storm. */
+  /**
+   * Random numbers in [0, 1), used to pick the affected hosts when the fault starts. The plan cannot name the hosts in
+   * advance, because the primary may move during a storm.
+   */
   readonly draws: readonly number[];
 }
 
@@ -15,7 +18,7 @@ export interface PlannedFault {
 export interface Storm {
   readonly number: number;
   readonly faults: readonly PlannedFault[];
-  /** For hosts that the cluster fences during the storm: how long each of them stays off, in milliseconds. */
+  /** How long each host that is fenced during the storm stays powered off, in milliseconds. */
   readonly fencedFor: readonly number[];
   /** If set, one healthy node is switched off after the recovery. This random number selects the node. */
   readonly absent: number | undefined;
@@ -28,8 +31,8 @@ const openingMs = 6_000;
 
 /**
  * Plans the faults. The same arguments give the same plan, unless again() adds skipped faults. Each storm starts with
- * an opener, a fault that needs a healthy cluster. The other kinds come in random order, and each kind comes once
- * before any kind is repeated.
+ * an opener, a fault that needs a healthy cluster. The other kinds of faults are dealt like a shuffled deck of cards:
+ * every kind is used once before any is repeated.
  */
 export class FaultSchedule {
   readonly #random: Random;
@@ -57,7 +60,7 @@ export class FaultSchedule {
     return { number: this.#storms, faults, fencedFor, absent };
   }
 
-  /** Plans these kinds of faults again, because the last storm found no suitable host or process for them. */
+  /** Reschedules faults that the previous storm skipped because it had no suitable host or process for them. */
   again(kinds: readonly FaultKind[]): void {
     this.#deck.push(...kinds.filter((kind) => !openers.includes(kind)));
   }

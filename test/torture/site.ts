@@ -11,10 +11,12 @@ const quickMs = 8_000;
 
 /** The cluster under test. Its primary is the node that acknowledged the last write, whatever Pacemaker reports. */
 export class Site {
-  /** Hosts that an active fault has switched off. Only that fault may switch them on again. */
+  /**
+   * Hosts that are switched off as part of an injected fault. Only the code for that fault may switch them on again.
+   */
   readonly held = new Set<string>();
 
-  /** Commands that run in the background and end by themselves. */
+  /** Commands that run in the background and exit on their own. */
   readonly commands: Promise<void>[] = [];
 
   constructor(

@@ -9,7 +9,10 @@ import { seconds } from './timeline.js';
 
 const lookMs = 300;
 
-/** Causes a series of faults at the planned times. @returns the kinds of the faults that really happened */
+/**
+ * Runs a storm: injects a series of faults at their planned times. Returns the kind of each fault that was actually
+ * injected.
+ */
 export async function causeFaults(
   site: Site,
   { number, faults }: Storm,
@@ -51,7 +54,7 @@ async function causeFault(
   return kind;
 }
 
-/** Switches on every host that the cluster has fenced, some time after the fencing. Ends when `stop` is aborted. */
+/** Powers each fenced host back on after a delay. Runs until `stop` is aborted. */
 export async function switchOn(
   site: Site,
   after: () => number,
@@ -81,8 +84,8 @@ export async function switchOn(
 }
 
 /**
- * Reconnects all hosts, frees full disks, and resumes frozen processes. Such faults remain if their host was switched
- * off when they were due to end.
+ * Reconnects all hosts, frees full disks, and resumes frozen processes. This is needed because a fault is not undone on
+ * schedule if its host is powered off at that moment.
  */
 export async function endLeftoverFaults(site: Site): Promise<void> {
   for (const { name, cable } of await site.hosts()) {

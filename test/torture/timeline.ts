@@ -8,7 +8,7 @@ const stallMs = 1_000;
 export class Timeline {
   readonly #start = machineClock();
   readonly #seen: { count: number; last: number; errors: number; told: boolean };
-  /** The primaries that have acknowledged writes so far, as text. */
+  /** One log message for each primary that has acknowledged writes so far. */
   readonly #primaries = new Set<string>();
   #primary = '';
   #isDouble = false;

@@ -10,8 +10,8 @@ const rate = 6;
 const startMs = 20_000;
 const stopMs = 15_000;
 /**
- * A client of a PgBouncer gives up after this time, and connects again. Otherwise it could wait in PgBouncer for much
- * longer, and the test would notice too late that the cluster has recovered.
+ * A client that writes through PgBouncer gives up after this timeout, and reconnects. Otherwise it could wait in
+ * PgBouncer for much longer, and the test would notice too late that the cluster has recovered.
  */
 const throughBouncersMs = 12_000;
 const directlyMs = 5_000;
@@ -24,7 +24,10 @@ const create = `create table ${table} (
 alter table ${table} owner to app;
 create table ${oldRows} as select id, 0 as v from generate_series(1, 20000) as id`;
 
-/** Clients on a host that has no faults. Half of them use PgBouncer, the other half connect to PostgreSQL directly. */
+/**
+ * The clients that insert rows during the torture test. The test injects no faults on their host. Some use PgBouncer,
+ * and the others connect to PostgreSQL directly.
+ */
 export class Writers {
   private constructor(
     private readonly cluster: Cluster,
@@ -71,12 +74,15 @@ export class Writers {
     return this.program.records.filter((record) => record.kind === 'acknowledged');
   }
 
-  /** The address of the server that sent the last acknowledgement. */
+  /** The address of the server that most recently acknowledged a write. */
   lastServer(): string | undefined {
     return this.program.records.findLast((record) => record.kind === 'acknowledged')?.server;
   }
 
-  /** Finds the clients with no acknowledged write in the last `withinMs`. Returns what each of them connects to. */
+  /**
+   * Finds the clients with no acknowledged write in the last `withinMs`. Returns one name per client, such as
+   * "PgBouncer on app01".
+   */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }

@@ -37,7 +37,7 @@ describe('reading an IP address', () => {
     ['FF02::1', /multicast/],
     ['fe80::1', /link-local/],
     ['fe80::1%eth0', /neither/],
-    ['::ffff:10.0.0.1', /in the form of IPv6/],
+    ['::ffff:10.0.0.1', /IPv4-mapped IPv6/],
     ['[::1]', /neither/],
     ['::1]:5432/[', /neither/],
     ['1:2:3', /neither/],

@@ -32,7 +32,7 @@ describe('the addresses of the members', () => {
     return found instanceof PgcmError ? describeError(found) : String(found);
   };
 
-  it('a known address stays if the cluster manager does not answer in time', async () => {
+  it('a cached address is kept if the cluster manager does not answer in time', async () => {
     await addresses.refresh(['pg01', 'pg02'], never);
     answers.delete('pg02');
     await addresses.refresh(['pg01', 'pg02'], never);
@@ -53,12 +53,12 @@ describe('the addresses of the members', () => {
     assert.match(await of('pg02'), /did not end/);
   });
 
-  it('an unknown address is read when it is needed, and a failure is reported', async () => {
+  it('reports the error if the lookup of an uncached address fails', async () => {
     answers.delete('pg02');
     assert.match(await of('pg02'), /did not end within 500ms/);
   });
 
-  it('a known address is not read again, and a failed read is repeated only after 1 s', async () => {
+  it('caches addresses, and waits 1 s before retrying a failed lookup', async () => {
     answers.delete('pg02');
     await addresses.of(['pg01', 'pg02'], never);
     await addresses.of(['pg01', 'pg02'], never);

@@ -14,7 +14,10 @@ const healthy: Entitlement = {
   entitled: new Map([['pg02', 1n]]),
 };
 
-/** A record in etcd says who may be promoted. If it is lost or outdated, `pgcm adopt NODE` writes a new one. */
+/**
+ * The entitlement record in etcd lists the members that may be promoted. If it is lost or outdated, `pgcm adopt NODE`
+ * writes a new one.
+ */
 describe('pgcm adopt', () => {
   let manager: FakeManager;
   let store: FakeEntitlements;
@@ -53,7 +56,7 @@ describe('pgcm adopt', () => {
       (error) => hasCode(error, 'refused') && why.test(error.message),
     );
 
-  it('allows only this node to be promoted, and raises the version counter and highest timeline', async () => {
+  it('writes a record that entitles only NODE, with higher values for `counter` and `highest` (timeline)', async () => {
     await adopt(options, never);
     const { counter, highest, ...rest } = store.record;
     assert.deepEqual(rest, {
@@ -76,7 +79,7 @@ describe('pgcm adopt', () => {
     assert.match(said.at(-2) ?? '', /would write this record: primary pg01 on timeline 5/);
   });
 
-  it('replaces an outdated record (this node has seen a newer one), and a record with another system identifier', async () => {
+  it('replaces a record that is older than the last one this node saw, or that belongs to another cluster', async () => {
     store.put({ ...healthy, counter: 41 });
     await adopt(options, never);
     assert.equal(store.record.primary, 'pg01');

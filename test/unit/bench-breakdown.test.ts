@@ -63,7 +63,7 @@ const result: SwitchResult = {
   longestProbeGap: 5,
 };
 
-/** Rounded to 5 ms, because the conversion of a date can be wrong by a millisecond. */
+/** The time since `zero`, rounded to 5 ms, because converting between the two clocks can be off by a millisecond. */
 const near = (value: number | undefined): number => Math.round(((value ?? Number.NaN) - zero) / 5) * 5;
 
 test('the milestones of a switchover are found in the logs', () => {
@@ -101,7 +101,7 @@ test('each interval is named after the two milestones at its ends', () => {
   });
 });
 
-test('the events of the command and of the daemons are sorted by time', () => {
+test('the events of pgcm failover and of the daemons are sorted by time', () => {
   const lines = events(result);
   const order = [
     'failover: step.start step=pause',

@@ -26,7 +26,10 @@ function failure(client: number, id: number, done: number): Failure {
   return { kind: 'failure', client, during: 'statement', id, sent: 1_000, done, message: 'gone' };
 }
 
-/** Two clients. The primary is lost after 1,000 ms, and another node accepts writes after 3,000 ms. */
+/**
+ * A benchmark run with two clients. The primary fails at t = 1,000 ms, and another node starts accepting writes at t =
+ * 3,000 ms.
+ */
 function loss(changes: Partial<LossResult> = {}): LossResult {
   return {
     before: { primary: pg('pg01'), sync: pg('pg02'), timeline: 1 },
@@ -44,8 +47,8 @@ function loss(changes: Partial<LossResult> = {}): LossResult {
   };
 }
 
-describe('the figures for the loss of a primary', () => {
-  it('split the time without writes into the time until the promotion (manager) and the rest (overhead)', () => {
+describe('the benchmark results for the loss of a primary', () => {
+  it('split the write stall into "manager" (before the promotion) and "overhead" (the rest)', () => {
     const { stall, manager, overhead, maxWait } = lossFigures(loss());
     assert.deepEqual(
       { stall, manager, overhead, maxWait },
@@ -74,7 +77,7 @@ describe('the figures for the loss of a primary', () => {
     assert.deepEqual(overhead_ms, { min: 100, median: 100, max: 100 });
   });
 
-  it('contain the time for fencing, if a host was fenced', () => {
+  it('include the fencing duration if a host was fenced', () => {
     assert.equal(summariseLosses([lossFigures(loss())]).fencing_ms, undefined);
     const { fencing_ms } = summariseLosses(
       [loss({ fencing: 40 }), loss(), loss({ fencing: 90 })].map(lossFigures),
@@ -82,7 +85,7 @@ describe('the figures for the loss of a primary', () => {
     assert.deepEqual(fencing_ms, { min: 40, median: 65, max: 90 });
   });
 
-  it('take the time for fencing from the latest entry in the log of Pacemaker', () => {
+  it('take the fencing duration from the most recent fencing of the host in the Pacemaker log', () => {
     const log = [
       'Nov 30 15:20:00.100 pg02 pacemaker-controld  [1] (controld_execute_fence_action) 	notice: Requesting fencing (off) of node pg01 | action=1 timeout=60000',
       'Nov 30 15:20:09.000 pg02 pacemaker-controld  [1] (tengine_stonith_callback) 	notice: Fence operation 2 for pg01 succeeded',
@@ -101,7 +104,7 @@ describe('the figures for the loss of a primary', () => {
     );
   });
 
-  it('come with a list of events, with times that count from the failure', () => {
+  it('come with a list of events, with times relative to the failure', () => {
     assert.deepEqual(
       lossEvents(loss()).map((line) => line.trim()),
       [

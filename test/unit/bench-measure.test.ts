@@ -20,7 +20,7 @@ function failure(id?: number): Failure {
   return { kind: 'failure', client: 0, during: 'statement', ...which, sent: 0, done: 1, message: 'no' };
 }
 
-test('the stall is the longest gap between acknowledgements of all clients together', () => {
+test('the stall is the longest period in which no client had a write acknowledged', () => {
   const window = { from: 0, to: 100 };
   const one = [10, 20, 60, 90].map((at) => ack(at, { client: 0 }));
   const other = [40, 95].map((at) => ack(at, { client: 1 }));
@@ -43,7 +43,7 @@ test('only acknowledged statements count for the longest wait', () => {
   assert.equal(longestWait([]), 0);
 });
 
-test('the rate is the rate of the slowest client, even if this client wrote nothing', () => {
+test('slowestRate() returns the write rate of the slowest client, which is 0 if a client wrote nothing', () => {
   const acks = [0, 100, 200, 300].map((at) => ack(at)).concat([ack(50, { client: 1 })]);
   assert.equal(slowestRate(acks, [0, 1], { from: 0, to: 400 }), 2.5);
   assert.equal(slowestRate(acks, [0, 1, 2], { from: 0, to: 400 }), 0);
@@ -80,7 +80,7 @@ test('the summary calculates the overhead per run, and adds up the errors and lo
   const report = summarise([run(1_000, 900), run(2_000, Number.NaN), run(2_000, 1_000), run(3_000, 2_950)]);
   assert.deepEqual(report.overhead_ms, { min: 50, median: 100, max: 1_000 });
   assert.deepEqual(report.stall_ms, { min: 1_000, median: 2_000, max: 3_000 });
-  assert.equal(report.manager_unknown, 1, 'the time of the cluster manager is unknown in exactly one run');
+  assert.equal(report.manager_unknown, 1, 'exactly one run has no timing for the cluster manager');
   assert.equal(report.errors, 4);
   assert.equal(report.doubt, 8);
   assert.deepEqual(Object.keys(report), [

@@ -23,7 +23,9 @@ function failure(client: number, id: number, done: number): Failure {
   return { kind: 'failure', client, during: 'statement', id, sent: 1_000, done, message: 'gone' };
 }
 
-/** Two clients. The switchover begins after 1,000 ms. The new primary acknowledges the first write after 3,000 ms. */
+/**
+ * A run with two clients. The switchover begins at 1,000 ms. The new primary acknowledges its first write at 3,000 ms.
+ */
 const observation: Observation = {
   ...{ from: pg(1), to: pg(2), eventTime: 1_000, window: { from: 0, to: 4_000 } },
   targets: [{ name: 'app01', host: '10.77.0.101', port: 5000, clients: 2 }],
@@ -33,7 +35,7 @@ const observation: Observation = {
 };
 
 describe('the benchmark results for one failover tool', () => {
-  it('contain the number of errors of all clients together, and of the client with the most errors', () => {
+  it('contain the total error count, and the highest error count of a single client', () => {
     assert.deepEqual(peerRun(observation), {
       ...{ stall: 2_010, maxWait: 100, errors: 3, errorsPerClient: 2 },
       ...{ lost: 1, doubt: 1, rate: 1 },
@@ -72,8 +74,8 @@ describe('the table that compares the failover tools', () => {
 });
 
 /**
- * Fake hosts. `off` and `on` are values of transaction_read_only: a host with `off` accepts writes. `gone`: the host
- * accepts no connections. `breaks`: the first query fails.
+ * Fake hosts. `off` and `on` are values of transaction_read_only: a host with `off` accepts writes. A host marked
+ * `gone` refuses connections. A host marked `breaks` fails the first query.
  */
 class Hosts {
   readonly opened: string[] = [];
@@ -125,7 +127,7 @@ describe('a client that chooses its host', () => {
 });
 
 describe('waiting for a cluster', () => {
-  it('ends when nothing is missing any more, even if earlier checks failed', async () => {
+  it('succeeds once the cluster is ready, even if earlier checks failed', async () => {
     const answers = [() => Promise.reject(new Error('no answer')), () => Promise.resolve(undefined)];
     let looks = 0;
     const look = (): Promise<string | undefined> => answers[looks++]?.() ?? Promise.resolve('too late');
@@ -133,7 +135,7 @@ describe('waiting for a cluster', () => {
     assert.equal(looks, 2);
   });
 
-  it('fails when the time is over, and the error names what is still missing', async () => {
+  it('times out with an error that says what is still missing', async () => {
     const look = (): Promise<string> => Promise.resolve('a primary');
     await assert.rejects(
       waitUntilNothingMissing(look, 0, new AbortController().signal),

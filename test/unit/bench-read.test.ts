@@ -51,7 +51,7 @@ test('the log of Patroni shows when Patroni was asked for a switchover', () => {
   assert.deepEqual(patroniRequests(log), [Date.UTC(2026, 0, 2, 3, 4, 5, 789)]);
 });
 
-test('a date is converted correctly even if the process is interrupted while it reads the clocks', (t) => {
+test('onMachineClock() stays accurate even if the process stalls between two clock readings', (t) => {
   const now = Date.now.bind(Date);
   const date = now();
   const expected = onMachineClock(date);
@@ -65,10 +65,10 @@ test('a date is converted correctly even if the process is interrupted while it 
   assert.ok(Math.abs(error) < 2, `the converted time is wrong by ${error} ms`);
 });
 
-test('a date is converted to a time of machineClock()', () => {
+test('onMachineClock() converts wall-clock time to the monotonic clock', () => {
   const before = machineClock();
   const at = onMachineClock(Date.now());
-  // Dates are whole milliseconds.
+  // Allow for rounding: Date.now() returns whole milliseconds.
   assert.ok(
     at > before - 2 && at <= machineClock(),
     `the converted time is ${at}, but must be between ${before} and the current time`,
@@ -91,7 +91,7 @@ test('/proc/PID/stat is read correctly, whatever the name of the command is', ()
   assert.equal(own.parent, process.ppid);
 });
 
-test('the resource usage of a daemon includes its running and ended children, but not PostgreSQL', () => {
+test('the resource usage of a daemon includes its running and exited children, but not PostgreSQL', () => {
   const stat = (pid: number, parent: number, own: number, reaped = 0, session = 10): ProcessStat => ({
     pid,
     parent,
@@ -106,7 +106,7 @@ test('the resource usage of a daemon includes its running and ended children, bu
     stat(11, 10, 10),
     stat(12, 11, 5),
     stat(20, 1, 900),
-    // PostgreSQL, which keeps running when the daemon ends.
+    // PostgreSQL, which keeps running when the daemon exits.
     stat(30, 10, 700, 0, 30),
     stat(31, 30, 700, 0, 30),
   ];
@@ -114,7 +114,7 @@ test('the resource usage of a daemon includes its running and ended children, bu
   assert.equal(usageOf(99, stats), undefined);
 });
 
-test('the clients of all targets are numbered consecutively, from 0', () => {
+test('clients are numbered consecutively from 0, across all the hosts they connect to', () => {
   const target = (name: string, clients: number) => ({ name, host: name, port: 1, clients });
   const targets = [target('pg01', 2), target('pg02', 1), target('app01', 2)];
   assert.deepEqual(

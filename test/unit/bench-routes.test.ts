@@ -21,11 +21,11 @@ function figures(puts: readonly Put[], applied: readonly Sighting[], acked = app
   return routeFigures({ proxies: ['a', 'b'], puts, applied, acked, limitMs: 1_000, rssMb: 99.6 });
 }
 
-/** A route is a published address of the primary. Each published route has a higher revision than the route before. */
+/** A route is a published address of the primary. Each published route has a higher revision than the last. */
 describe('the results of the benchmark with many proxies', () => {
   const puts = [put(5, 100), put(7, 2_000)];
 
-  it('show how long a proxy needs to use a new route (applied), and to confirm it (acked)', () => {
+  it('show how long a proxy takes to apply a new route, and to acknowledge it', () => {
     const applied = [saw('a', 5, 110), saw('b', 5, 140), saw('a', 7, 2_020), saw('b', 7, 2_030)];
     const acked = applied.map((one) => ({ ...one, at: one.at + 100 }));
     assert.deepEqual(figures(puts, applied, acked), {
@@ -79,14 +79,14 @@ describe("etcd's metrics", () => {
       'process_cpu_seconds_total 1.5',
     ].join('\n');
 
-  it('are added up over all lines that have the given label', () => {
+  it('are summed over all lines that have the given label', () => {
     const metrics = parseMetrics(text(7, 9));
     assert.equal(sumOf(metrics, 'grpc_server_msg_received_total'), 15);
     assert.equal(sumOf(metrics, 'grpc_server_msg_received_total', 'grpc_method="Range"'), 4);
     assert.equal(sumOf(metrics, 'grpc_server_msg_received'), 0);
   });
 
-  it('count a write once, although each member applies it, and add up the calls of all members', () => {
+  it('are summed over all etcd members, except that a replicated write counts only once', () => {
     const [before, after] = [text(7, 9), text(10, 12)].map((one) => [parseMetrics(one), parseMetrics(one)]);
     assert.deepEqual(workBetween(before ?? [], after ?? []), {
       puts: 3,

@@ -19,7 +19,7 @@ describe('the simulated PgBouncer of the benchmark', () => {
   });
   afterEach(() => rm(folder, { recursive: true }));
 
-  it('uses a new host from its config file only after a RELOAD', async () => {
+  it('ignores a new host in its config file until a RELOAD', async () => {
     await write('10.0.0.1');
     assert.deepEqual(await leadsTo(), []);
     await bouncer.reload();
@@ -39,7 +39,7 @@ describe('the simulated PgBouncer of the benchmark', () => {
     assert.equal(await kept(), 'running');
   });
 
-  it('loses the values of SET at a RELOAD, like the real PgBouncer', async () => {
+  it('discards changes made with SET on RELOAD, like the real PgBouncer', async () => {
     await write('10.0.0.1');
     await bouncer.set('server_login_retry', '0.1');
     assert.equal(await bouncer.setting('server_login_retry'), '0.1');

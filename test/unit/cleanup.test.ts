@@ -144,12 +144,12 @@ async function assertClean(): Promise<void> {
   const states = (await proxies.list()).proxies.map(({ pause }) => pause.kind);
   assert.ok(
     states.every((kind) => kind === 'running'),
-    `the clients of all proxies must run, but the proxies report: ${states.join()}`,
+    `every proxy must have resumed its clients, but the proxies report: ${states.join()}`,
   );
 }
 
 describe('pgcm cleanup', () => {
-  it('removes everything that a dead switchover has left, and reports what was removed', async () => {
+  it('removes everything that a dead switchover left behind, and reports what was removed', async () => {
     runDied();
     assert.deepEqual(await clean(), []);
     await assertClean();
@@ -204,7 +204,7 @@ describe('pgcm cleanup', () => {
     assert.deepEqual(moves, [DEAD]);
   });
 
-  it('cleans up after several switchovers, and uses the id of each switchover', async () => {
+  it('cleans up after several dead switchovers with different ids', async () => {
     moves = ['run-1', 'run-2'];
     proxies.put(proxyOf('app01', { pause: { kind: 'paused', request: 'run-3' } }));
     assert.deepEqual(await clean(), []);
@@ -259,7 +259,7 @@ describe('pgcm cleanup', () => {
   });
 
   for (const listed of [[DEAD], []]) {
-    it(`lets clients continue only after the move of the primary was cancelled (moves that the nodes report: ${listed.length})`, async () => {
+    it(`cancels the move of the primary before it resumes clients (pending moves reported: ${listed.length})`, async () => {
       runDied();
       moves = listed;
       const before = [...paused];
@@ -281,7 +281,7 @@ describe('pgcm cleanup', () => {
   }
 
   for (const listed of [[DEAD], []]) {
-    it(`keeps clients paused if every node fails to cancel the move (moves that the nodes report: ${listed.length})`, async () => {
+    it(`keeps clients paused if every node fails to cancel the move (pending moves reported: ${listed.length})`, async () => {
       runDied();
       moves = listed;
       const before = [...paused];
@@ -293,7 +293,7 @@ describe('pgcm cleanup', () => {
     });
   }
 
-  it('checks the result, and reports that a request to move the primary still exists', async () => {
+  it('reports a move request that still exists after it was cancelled', async () => {
     runDied();
     deaf = true;
     const left = await clean();

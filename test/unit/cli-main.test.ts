@@ -37,7 +37,7 @@ async function ended(child: ChildProcess): Promise<Ended> {
 
 /**
  * Whether the program has set its signal handlers. SigCgt shows which signals a process catches (man proc_pid_status).
- * SIGHUP is checked, because Node itself catches SIGINT and SIGTERM from the beginning.
+ * Only SIGHUP is a useful indicator: Node installs its own handlers for SIGINT and SIGTERM at startup.
  */
 function isReady({ pid }: ChildProcess): boolean {
   const status = readFileSync(`/proc/${pid ?? 0}/status`, 'utf8');
@@ -46,8 +46,8 @@ function isReady({ pid }: ChildProcess): boolean {
 }
 
 /**
- * Whether the program has opened the pipe /dev/fd/3. Before that, the test must not close the writing end of the pipe.
- * Otherwise the program would wait forever for a writer.
+ * Whether the program has opened the pipe /dev/fd/3. The test must keep the write end open until then, or the program
+ * would block forever in open().
  */
 function isReading({ pid }: ChildProcess): boolean {
   const folder = `/proc/${pid ?? 0}/fd`;
@@ -55,7 +55,7 @@ function isReading({ pid }: ChildProcess): boolean {
   return readdirSync(folder).filter((fd) => linkOf(`${folder}/${fd}`) === pipe).length > 1;
 }
 
-/** The target of a symbolic link. Undefined if the link is gone, because the program has closed the descriptor. */
+/** The target of a symbolic link. Returns undefined if the program has closed that descriptor in the meantime. */
 function linkOf(path: string): string | undefined {
   try {
     return readlinkSync(path);
@@ -64,12 +64,12 @@ function linkOf(path: string): string | undefined {
   }
 }
 
-/** Creates a pipe whose reading end can be given to a process. Node itself only creates sockets. */
+/** Creates a real pipe for a child process to read from. Node's stdio option 'pipe' would create a socket instead. */
 function openPipe(): { readonly read: number; readonly close: () => void } {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-main-'));
   const path = join(folder, 'pipe');
   execFileSync('mkfifo', [path]);
-  // Open the pipe for reading and writing first. A call that opens only one end waits until the other end is open.
+  // Open the FIFO in read-write mode first. Opening only one end would block until the other end is open.
   const write = openSync(path, 'r+');
   const read = openSync(path, 'r');
   rmSync(folder, { recursive: true });
@@ -77,13 +77,13 @@ function openPipe(): { readonly read: number; readonly close: () => void } {
 }
 
 describe('the program', () => {
-  it('succeeds even if nobody reads all of its output', async () => {
+  it('succeeds even if the reader closes stdout early', async () => {
     const child = start(['show-config']);
     child.stdout?.destroy();
     assert.deepEqual(await ended(child), { code: 0, signal: null, stderr: '' });
   });
 
-  it('ends with the right status even if nobody reads its errors', async () => {
+  it('exits with the right status even if the reader closes stderr early', async () => {
     const child = start(['proxy', '--nonsense']);
     child.stderr?.destroy();
     child.stdout?.resume();
@@ -101,9 +101,9 @@ describe('the program', () => {
     ['SIGTERM', 143],
     ['SIGHUP', 129],
   ] as const) {
-    it(`ends with status ${status} when ${signal} interrupts it`, async () => {
-      // The configuration file is a pipe to which nobody writes. So the program still waits for data when the signal
-      // arrives.
+    it(`exits with status ${status} when ${signal} interrupts it`, async () => {
+      // The configuration file is a pipe to which nobody writes. So the program is still waiting for data when the
+      // signal arrives.
       const pipe = openPipe();
       const child = start(['show-config', '--config-file', '/dev/fd/3'], 'pipe', pipe.read);
       closeSync(pipe.read);
@@ -122,8 +122,9 @@ describe('the program', () => {
     });
   }
 
-  it('ends a failover with status 143 if SIGTERM arrives before the move, and reports that nothing was moved', async () => {
-    // This server accepts connections but never answers. So the checks last until the signal arrives.
+  it('reports that nothing was moved (exit status 143) if SIGTERM interrupts the switchover checks', async () => {
+    // This server accepts connections but never answers. So `pgcm failover` hangs in its checks until the signal
+    // arrives.
     const silent = createServer().listen(0, '127.0.0.1');
     const connections: Socket[] = [];
     silent.on('connection', (socket) => connections.push(socket));
@@ -149,7 +150,7 @@ describe('the program', () => {
     }
   });
 
-  it('ends a daemon with status 0 after SIGTERM', async () => {
+  it('exits with status 0 on SIGTERM when it runs as a daemon', async () => {
     const template = temporaryFile('[databases]\napp = host={{.Host}}\n');
     const child = start([
       'proxy',

@@ -35,7 +35,7 @@ describe('the command line', () => {
     });
   });
 
-  it('accepts switches with and without a value', () => {
+  it('accepts boolean flags with and without a value', () => {
     const endless = (line: string): unknown => parsed(line).flags['allow-endless-pause'];
     assert.deepEqual(endless('--allow-endless-pause failover'), ['true']);
     assert.deepEqual(endless('failover --allow-endless-pause=false'), ['false']);
@@ -121,7 +121,7 @@ describe('the command line', () => {
     assert.deepEqual(problems(), []);
   });
 
-  it('reports only one mistake for a long option with a single dash, and never treats such an option as -h', () => {
+  it('reports a long option with a single dash as one mistake, instead of splitting it into short options', () => {
     assert.deepEqual(problems('proxy', '-lock-timeout', '5s'), [
       '-lock-timeout: no such option, did you mean --lock-timeout?',
     ]);
@@ -144,7 +144,7 @@ describe('the command line', () => {
     assert.doesNotMatch(all.join('\n'), /hunter/);
   });
 
-  it('never shows a word that may be the second part of a password that contains a space', () => {
+  it('never shows the second word of an unquoted password', () => {
     for (const args of [
       ['--etcd-password', 'my', 'hunter2', 'failover'],
       ['--etcd-pasword', 'my', 'hunter2', 'failover'],
@@ -165,8 +165,8 @@ describe('the command line', () => {
   });
 });
 
-describe('the argument of a command', () => {
-  it('is short for an option (adopt pg02 sets --node), and a second argument is refused', () => {
+describe('a positional argument', () => {
+  it('"adopt pg02" means "adopt --node pg02", and a second argument is refused', () => {
     const parsed = parseCommandLine(['adopt', 'pg02', '--dry-run']);
     assert.ok(parsed.kind === 'command');
     assert.deepEqual([parsed.topic, parsed.problems], ['adopt', []]);

@@ -34,7 +34,7 @@ interface Given {
   readonly command?: (context: AnyContext) => Promise<number>;
 }
 
-/** Runs pgcm with fake commands. A fake command notes its start, and then calls `given.command`. */
+/** Runs pgcm with fake commands. Each one adds its name to `started`, and then calls `given.command`. */
 async function pgcm(args: readonly string[], given: Given = {}): Promise<Ran> {
   const text = { stdout: '', stderr: '' };
   const output = (name: 'stdout' | 'stderr') => ({
@@ -71,7 +71,7 @@ describe('help', () => {
   });
 
   for (const topic of topics) {
-    it(`of ${topic} shows its options with their defaults, and its exit statuses`, async () => {
+    it(`pgcm ${topic} --help shows its options with their defaults, and its exit statuses`, async () => {
       const { stdout } = await pgcm([topic, '--help']);
       const own = flagNames.filter((name) =>
         (declaration(name).commands as readonly string[]).includes(topic),
@@ -87,7 +87,7 @@ describe('help', () => {
     });
   }
 
-  it('of failover explains every exit status', () => {
+  it('pgcm failover --help explains every exit status', () => {
     const documented = commandTexts.failover.statuses.flatMap(([exit]) => exit.split(', ').map(Number));
     const had = [...Object.values(exitStatus), 2, 129, 130, 143].sort((a, b) => a - b);
     assert.deepEqual(
@@ -133,7 +133,7 @@ describe('show-config', () => {
 });
 
 describe('wrong input', () => {
-  it('is reported line by line on stderr, pgcm ends with status 2, and no command is started', async () => {
+  it('pgcm prints one line per mistake on stderr, and exits with status 2 without running the command', async () => {
     const file = temporaryFile('etcd-tiemout = "1s"');
     const { status, stdout, stderr, started } = await pgcm(
       ['proxy', '--nonsense', '--etcd-timeout', '5', '--config-file', file, 'surplus'],
@@ -159,7 +159,7 @@ describe('wrong input', () => {
 
 describe('a command', () => {
   for (const name of commandNames) {
-    it(`${name} gets the configuration, and pgcm ends with the exit status of this command`, async () => {
+    it(`${name} gets the configuration, and pgcm exits with the status that it returns`, async () => {
       let seen: AnyContext | undefined;
       const signal = new AbortController().signal;
       const { status, started } = await pgcm([name, '--log-format', 'json'], {
@@ -180,7 +180,7 @@ describe('a command', () => {
     });
   }
 
-  it('logs on stderr. log-format sets the format. Its default is logfmt on a terminal, and otherwise JSON', async () => {
+  it('logs to stderr: as logfmt on a terminal and as JSON elsewhere, unless --log-format is given', async () => {
     const firstLine = async (args: readonly string[], terminal: boolean): Promise<string> => {
       const command = ({ log }: AnyContext): Promise<number> => {
         log.info(events.serverListen, { port: 1 });
@@ -219,7 +219,7 @@ describe('a command', () => {
   });
 });
 
-describe('an error of a command', () => {
+describe('an error thrown by a command', () => {
   const failing = (error: unknown): Promise<Ran> =>
     pgcm(['proxy'], {
       command: () => {
@@ -227,13 +227,13 @@ describe('an error of a command', () => {
       },
     });
 
-  it('is printed on one line with its causes, and pgcm ends with status 1', async () => {
+  it('is printed on one line with its causes, and pgcm exits with status 1', async () => {
     const cause = new Error('connection refused');
     const { status, stderr } = await failing(new PgcmError('unavailable', 'asking etcd', { cause }));
     assert.deepEqual([status, stderr], [1, 'pgcm: asking etcd: connection refused\n']);
   });
 
-  it('ends pgcm with status 2 for wrong options, and with 128 plus the signal number for an interrupt', async () => {
+  it('sets the exit status: 2 for a usage error, 128 plus the signal number for an interrupt', async () => {
     assert.equal((await failing(new PgcmError('usage', 'x'))).status, 2);
     const { status, stderr } = await failing(new Interrupted('SIGTERM'));
     assert.deepEqual([status, stderr], [143, 'pgcm: interrupted by SIGTERM\n']);
@@ -290,7 +290,7 @@ describe('signals', () => {
     }
   }
 
-  it('the first signal aborts the command, and the reason names this signal; the second signal ends the process', () => {
+  it('the first signal aborts the command, and the second makes the process exit', () => {
     for (const [name, status] of [
       ['SIGINT', 130],
       ['SIGTERM', 143],
@@ -307,7 +307,7 @@ describe('signals', () => {
     }
   });
 
-  it('many simultaneous requests cause no warning about a memory leak', async () => {
+  it('adding many abort listeners does not trigger a memory leak warning', async () => {
     const warnings: string[] = [];
     const onWarning = ({ name }: Error): number => warnings.push(name);
     process.on('warning', onWarning);

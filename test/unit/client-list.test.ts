@@ -34,7 +34,7 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
   });
 
-  it('causes no RELOAD after a restart of the proxy if the roles have not changed', async () => {
+  it('is not reloaded when the proxy restarts and finds the same roles', async () => {
     const file = join(folder, 'unchanged.txt');
     writeFileSync(file, '"pgbouncer" "x"\n');
     const stop = new AbortController();

@@ -78,7 +78,7 @@ describe('cluster-config', () => {
       });
     }
 
-    it(`${tool}: has the timeouts that the agent recommends; agent-start-timeout changes the start timeout`, async () => {
+    it(`${tool}: uses the timeouts that the agent recommends, unless overridden by --agent-start-timeout`, async () => {
       const meaning = meaningOf(tool, await rendered(tool, playground));
       const timeouts = Object.entries(meaning.operations).map(([key, pairs]) => [key, pairs['timeout']]);
       assert.deepEqual(Object.fromEntries(timeouts), agentTimeouts());
@@ -89,7 +89,7 @@ describe('cluster-config', () => {
       assert.equal(patient.operations['start 0s']?.['timeout'], '3601s');
     });
 
-    it(`${tool}: gives the agent only the options that it needs while supervise is not running`, async () => {
+    it(`${tool}: passes only the parameters that the agent needs to work without pgcm supervise`, async () => {
       const options = { ...playground, 'agent-socket': '/run/other/socket' };
       assert.deepEqual(meaningOf(tool, await rendered(tool, options)).parameters, {
         ...{ pgdata: '/var/lib/postgresql/15/main', socket: '/run/other/socket', rebuild: 'no' },
@@ -102,7 +102,7 @@ describe('cluster-config', () => {
     });
   }
 
-  it('crm: has only comments that crmsh can store in XML', async () => {
+  it('crm: every comment is valid in XML, so that crmsh can store it', async () => {
     for (const switches of [[], ['--no-fencing']]) {
       const comments = (await rendered('crm', playground, switches))
         .split('\n')

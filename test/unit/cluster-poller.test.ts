@@ -8,7 +8,7 @@ import { eventually } from '../support/eventually.js';
 
 const view = viewOf(healthyTopology());
 
-/** The poller asks Pacemaker or Patroni for the cluster state. A call of hint() makes it poll sooner or later. */
+/** The poller asks Pacemaker for the cluster state. Calling hint() can bring the next poll forward or delay it. */
 describe('the code that polls the cluster manager', () => {
   it('waits after a poll for at least as long as the poll took, even if clients are waiting', async () => {
     const looks: { began: number; ended: number }[] = [];
@@ -25,12 +25,12 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during a poll, so the next poll follows immediately. The hint also lowers the interval to 30
-    // ms, but the poller must still wait 60 ms, the duration of a poll.
+    // This hint arrives during a poll, so the next poll follows immediately. It also sets a 30 ms interval, but the
+    // later polls must still be 60 ms apart, because that is how long a poll takes.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
-    // According to monotonic(), a timer can fire a millisecond early.
+    // Allow 59 ms, because a timer can fire a millisecond early as measured by monotonic().
     for (const pause of pauses.slice(1))
       assert.ok(
         pause >= 59,

@@ -58,7 +58,7 @@ describe('writing the config file', () => {
     if (isRoot) assert.deepEqual([statSync(file).uid, statSync(file).gid], [1234, 4321]);
   });
 
-  it('replaces the file, so a reader sees either the whole old text or the whole new text', async () => {
+  it('replaces the file atomically, so a reader never sees a partial write', async () => {
     writeFileSync(file, 'old');
     const before = statSync(file).ino;
     await writeConfigFile(file, 'new', never);
@@ -103,7 +103,7 @@ describe('writing the config file', () => {
     assert.deepEqual(readdirSync(folder).sort(), [busy, 'pgbouncer.ini', ...others].sort());
   });
 
-  it('does not report "the old file stays in place" if only the removal of a temporary file failed', async () => {
+  it('reports that the new content is in place when the cleanup of temporary files fails', async () => {
     writeFileSync(file, 'old');
     mkdirSync(join(folder, `.pgbouncer.ini.pgcm-${spawnSync('true').pid}-1`));
     const message = /has the right content, but deleting old temporary files beside it failed/;
@@ -130,7 +130,7 @@ describe('writing the config file', () => {
     await assert.rejects(writeConfigFile(file, '', never), /pgbouncer\.ini: this path is not a regular file/);
   });
 
-  /** Starts another process that writes a long text into the file, and waits until this process has ended. */
+  /** Writes a long text to the file from a child process, and waits for the child to exit. */
   const writeElsewhere = (limits: string, signal: string): ReturnType<typeof spawnSync> => {
     const module = import.meta.resolve('../../src/templates/replace-file.js');
     const script = `const { writeConfigFile } = await import(${JSON.stringify(module)});
@@ -147,7 +147,7 @@ describe('writing the config file', () => {
     assert.deepEqual(readdirSync(folder), ['pgbouncer.ini']);
   });
 
-  it('keeps the old file if the process is killed before the rename; the next write removes the temporary file', async () => {
+  it('keeps the old file after a crash before the rename, and cleans up on the next write', async () => {
     writeFileSync(file, 'old');
     // writeConfigFile() checks this signal just before the rename.
     const writer = writeElsewhere('', "{ get aborted() { process.kill(process.pid, 'SIGKILL'); } }");
@@ -202,7 +202,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
 `;
   const lines = (): string[] => readFileSync(file, 'utf8').trim().split('\n').slice(1);
 
-  it('sends clients of a read-only database to healthy standbys, and omits the database if no standby is healthy', async () => {
+  it('points a read-only database to the healthy standbys, or omits it if there are none', async () => {
     template(READ_ONLY);
     const config = await open();
     await config.write(viewAt('10.77.0.11', topologyOf('pg01')), never);
@@ -215,13 +215,13 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('includes a read-only database in a pause only if that database may point to the primary', async () => {
+  it('includes a read-only database in a pause only if it might be pointing to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(
       config.follows,
       ['app', 'app_ro'],
-      'before the first write, app_ro may still lead to the primary, because an earlier process wrote the file',
+      'until the first write, a file left by an earlier process might point app_ro to the primary',
     );
     await config.write(viewAt('10.77.0.11', undefined, 'primary'), never);
     assert.deepEqual(lines()[1], 'app_ro = host=10.77.0.11 port=5432 dbname=app');
@@ -248,7 +248,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     );
     await assert.rejects(
       open(),
-      /template: .*the database ro can get a host= without a value.*for example Replicas/,
+      /template: .*the database ro can end up with an empty host=.*for example Replicas/,
     );
     template('{{#each Replicas}}{{Address}}{{/each}}');
     await assert.rejects(open(), /the template does not use \{\{\.Host\}\}/);
@@ -269,7 +269,7 @@ describe('the databases of an ini file', () => {
     return { databases: Object.fromEntries(databases), otherwise, named: [...named] };
   };
 
-  it('are listed, and the databases on the primary are also listed separately', () => {
+  it('are returned as two lists: all of them, and those that point to the primary', () => {
     const ini = `; a = host=10.0.0.1
       [databases]
       app = host=10.0.0.1 port=5432 dbname=app

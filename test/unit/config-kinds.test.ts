@@ -58,14 +58,14 @@ describe('the types of option values', () => {
     refuses(duration(), '-5s', /not a duration/);
     refuses(duration(), '', /not a duration/);
     refuses(duration(), 'a\u001bb', /"a\\u001bb" is not a duration/);
-    // Timers of Node fire immediately if the time is 2^31 ms or longer.
+    // Node.js timers fire immediately if the delay is 2^31 ms or longer.
     reads(duration(), '576h', 24 * 86_400_000);
     refuses(duration(), '577h', /too long: the longest duration is 576h0m0s/);
     refusesToml(duration(), 5, /5 has no unit, did you mean "5s"\?/);
     refusesToml(duration(), true, /expected a duration between quotes, found a boolean/);
   });
 
-  it('some options accept a duration or a certain word', () => {
+  it('some options accept either a duration or a keyword such as "auto"', () => {
     const kind = durationOr('auto');
     reads(kind, 'auto', 'auto');
     reads(kind, '45s', 45_000);
@@ -135,7 +135,7 @@ describe('the types of option values', () => {
     reads(bindAddress(), '127.0.0.1:0', '127.0.0.1:0');
   });
 
-  it('an http address is a host, a port, a host with a port, or the word off', () => {
+  it('an http address is a host, a port, a host with a port, or "off"', () => {
     const good = [
       'off',
       '127.0.0.1',

@@ -44,7 +44,7 @@ describe('the sources of an option', () => {
     assert.equal(file?.path, two);
   });
 
-  it('if a flag is repeated, the last value counts, but a list contains all values', async () => {
+  it('if a flag is repeated, the last value wins, except that list options collect all values', async () => {
     const { config } = await load({
       flags: { 'etcd-timeout': ['1s', '2s'], 'failover-api-endpoints': ['a:1', 'b:2,c:3'] },
     });
@@ -94,7 +94,7 @@ describe('mistakes in the configuration', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('include a file that cannot be read or parsed; other mistakes are still reported', async () => {
+  it('an unreadable or malformed file is reported together with the other mistakes', async () => {
     const at = async (path: string): Promise<readonly string[]> =>
       await problemsOf({ flags: { 'config-file': path, 'etcd-timeout': '5' } });
     const other = '--etcd-timeout: "5" is not a duration: the unit is missing, did you mean 5s?';
@@ -122,7 +122,7 @@ describe('mistakes in the configuration', () => {
     assert.deepEqual(await problemsOf({ flags: { 'config-file': '/dev/null' } }), []);
   });
 
-  it('include a named pipe as the configuration file, because pgcm could wait forever for a writer', async () => {
+  it('a named pipe is rejected as the configuration file, because pgcm could wait forever for a writer', async () => {
     const pipe = join(tmpdir(), `pgcm-pipe-${process.pid}`);
     execFileSync('mkfifo', [pipe]);
     try {
@@ -147,13 +147,13 @@ describe('mistakes in the configuration', () => {
     assert.doesNotMatch(problems.join('\n'), /hunter/);
   });
 
-  it('include an unknown PGCM_ variable that resembles an option; other unknown PGCM_ variables cause a warning', async () => {
+  it('an unknown PGCM_ variable is an error if it looks like a misspelled option, and a warning otherwise', async () => {
     const { warnings } = await load({ env: { PGCM_PLAYGROUND_DIR: '/x', OTHER: 'x' } });
     assert.deepEqual(warnings, ['PGCM_PLAYGROUND_DIR: pgcm has no such option; this variable has no effect']);
     assert.equal((await problemsOf({ env: { PGCM_ETCD_ENDPOINT: 'x' } })).length, 1);
   });
 
-  it('options of other commands are not a mistake in the file or in the environment', async () => {
+  it('the file and the environment may contain options of other commands', async () => {
     const given = {
       toml: 'bind-address = "127.0.0.1:1"\nlock-timeout = "1s"',
       env: { PGCM_PAUSE_TIMEOUT: '1s' },
@@ -163,7 +163,7 @@ describe('mistakes in the configuration', () => {
     }
   });
 
-  it('include a file that names another configuration file', async () => {
+  it('setting config-file inside a configuration file is an error', async () => {
     assert.deepEqual(await problemsOf({ toml: 'config-file = "/other"' }), [
       'FILE:1: config-file: a configuration file cannot name another configuration file',
     ]);
@@ -218,7 +218,7 @@ describe('relations between options', () => {
       );
       assert.ok(
         problems[0] === undefined || problems[0].includes(expected ?? ''),
-        `the problem has another text: ${problems[0]}`,
+        `unexpected error message: ${problems[0]}`,
       );
     });
   }
@@ -233,14 +233,14 @@ describe('relations between options', () => {
     assert.equal((await problemsOf({ toml, command: 'failover' })).length, 1);
   });
 
-  it('require a password for a user, except in show-config', async () => {
+  it('etcd-user requires a password, except in show-config', async () => {
     assert.deepEqual(await problemsOf({ flags: { 'etcd-user': 'root' }, command: 'proxy' }), [
       'etcd-user needs etcd-password or etcd-password-file',
     ]);
     assert.deepEqual(await problemsOf({ flags: { 'etcd-user': 'root' } }), []);
   });
 
-  it('cause a warning if they are unusual', async () => {
+  it('risky or ineffective settings cause a warning', async () => {
     const warned = async (flags: Record<string, string>): Promise<string> =>
       (await load({ flags })).warnings.join('\n');
     assert.match(
@@ -271,7 +271,7 @@ describe('relations between options', () => {
     assert.equal(await warned({}), '');
   });
 
-  it('pair PgBouncer socket folders and ports by position; a single folder or port applies to all pairs', () => {
+  it('PgBouncer socket folders and ports are paired by position; a single value applies to every PgBouncer', () => {
     const pair = (dirs: string[], ports: number[]): unknown =>
       pgbouncerSockets({ 'pgbouncer-socket-dir': dirs, 'pgbouncer-port': ports });
     assert.deepEqual(pair(['/a'], [1, 2]), [
@@ -293,7 +293,7 @@ describe('relations between options', () => {
 describe('password files and TLS files', () => {
   const password = (content: string, mode?: number): string => temporaryFile(content, mode);
 
-  it('contain the password on their first line', async () => {
+  it('the password is read from the first line of the file', async () => {
     const flags = { 'pgbouncer-password-file': password('sésame  \r\nmore\n') };
     const { config, warnings } = await load({ command: 'proxy', flags });
     assert.equal(config['pgbouncer-password'], 'sésame  ');
@@ -309,7 +309,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('win against a password option only if set with higher priority (environment before TOML)', async () => {
+  it('if both a password and a password file are set, the one in the environment overrides the one in the TOML file', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',
@@ -420,7 +420,7 @@ describe('access control for the failover API', () => {
     assert.deepEqual(await supervise({ 'api-token': 'x'.repeat(16) }), []);
     assert.deepEqual(await supervise({ 'api-token-file': temporaryFile('x'.repeat(16)) }), []);
     assert.deepEqual(await supervise({ ...tls, 'api-operators': 'dba01' }), []);
-    // pgcm failover and show-config do not need such a setting.
+    // pgcm failover and show-config need no access control settings.
     assert.deepEqual(await problemsOf({ command: 'failover' }), []);
     assert.deepEqual(await problemsOf({}), []);
   });
@@ -445,7 +445,7 @@ describe('loading the configuration', () => {
     await assert.rejects(load({ toml: '', signal }), reason);
   });
 
-  it('calculates a hash from the settings; passwords, comments and the order of lines do not change the hash', async () => {
+  it('hashes the settings, ignoring passwords, comments and line order', async () => {
     const hash = async (toml: string): Promise<string | undefined> => (await load({ toml })).file?.hash;
     const one = await hash('etcd-timeout = "1s"\nlock-timeout = "1s"\npgbouncer-password = "a"');
     assert.match(one ?? '', /^[0-9a-f]{16}$/);

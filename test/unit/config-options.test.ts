@@ -53,8 +53,7 @@ const inherited = {
 };
 
 /**
- * Sample values that together are a valid configuration. The options for password and token files have their default
- * value. All other values differ from the default.
+ * A valid configuration in which every option has a non-default value, except for the password and token files.
  */
 const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> = {
   'log-format': 'json',
@@ -217,7 +216,7 @@ describe('the options', () => {
     );
   });
 
-  it('have the same effect as a flag, as an environment variable, and in a file', async () => {
+  it('work the same whether they are set by flag, environment variable or configuration file', async () => {
     const env = Object.fromEntries(
       Object.entries(samples).map(([name, value]) => [variableName(name as keyof Config), value]),
     );
@@ -240,7 +239,7 @@ describe('the options', () => {
     );
   });
 
-  it('have a help text that explains the effect on clients, if they are durations', () => {
+  it('explain in their help texts how each duration affects the clients', () => {
     const silent = optionNames
       .filter((name) => declaration(name).kind.label === 'DURATION')
       .filter((name) => !/client|everybody/i.test(declaration(name).explain));
@@ -260,13 +259,13 @@ describe('the options', () => {
       );
   });
 
-  it('are not written into a document in which options:end comes before options:start', () => {
+  it('cannot be inserted into a document whose start and end markers are swapped', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });
 
 describe('show-config', () => {
-  it('prints every option; pgcm reads the same configuration from this output, except for the passwords and the token', async () => {
+  it('prints a configuration file that reproduces every setting except the secrets', async () => {
     const shown = await load({ flags: samples });
     const text = showConfig(shown);
     const again = await load({ toml: text });
@@ -285,11 +284,11 @@ describe('show-config', () => {
     assert.match(text, /^# \[\[output\]\]$/m);
   });
 
-  it('prints the default values in a form that pgcm reads as the same configuration', async () => {
+  it('prints defaults that can be loaded back unchanged', async () => {
     const shown = await load();
     const again = await load({ toml: showConfig(shown) });
     assert.deepEqual({ ...again.config, 'config-file': '' }, shown.config);
-    // promote-timeout still takes its value from pause-expiry.
+    // When the output is used as the configuration file, promote-timeout still defaults to pause-expiry.
     const later = await load({
       flags: { 'config-file': temporaryFile(showConfig(shown)), 'pause-expiry': '40s' },
     });
@@ -331,7 +330,7 @@ describe('show-config', () => {
     assert.match(showConfig(await load({ flags: { [name]: '//x' } })), new RegExp(`^${name} = "//x"$`, 'm'));
   });
 
-  it('shows promote-timeout as a comment while it takes its value from pause-expiry', async () => {
+  it('comments out promote-timeout if its value is inherited from pause-expiry', async () => {
     assert.match(
       showConfig(await load({ flags: { 'pause-expiry': '30s' } })),
       /^# promote-timeout = "30s"$/m,

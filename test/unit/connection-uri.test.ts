@@ -22,14 +22,14 @@ const uri = (
 };
 
 describe('the connection URI', () => {
-  it('for the primary lists all members: the primary first, then the synchronous standby', () => {
+  it('lists all members, starting with the primary and the synchronous standby (role=primary)', () => {
     assert.equal(
       uri(),
       'postgresql://10.77.0.12:5432,10.77.0.11:5432,10.77.0.13:5432/?target_session_attrs=read-write&connect_timeout=3',
     );
   });
 
-  it('for replicas lists healthy standbys first, then the primary, then the standbys that are down', () => {
+  it('lists healthy standbys, then the primary, then standbys that are down (role=replica)', () => {
     const whole = topologyOf('pg02');
     const members = whole.members.map((one) => ({ ...one, up: one.name !== 'pg01' }));
     const found = uri({ role: 'replica', port: 5433 }, '10.77.0.12', { ...whole, members });

@@ -42,7 +42,7 @@ describe('the parser for the output of crm_mon', () => {
     );
   });
 
-  it('reads the role names of Pacemaker before 2.1', () => {
+  it('reads the pre-2.1 role names Master and Slave', () => {
     const old = healthy
       .replaceAll('role="Promoted"', 'role="Master"')
       .replaceAll('role="Unpromoted"', 'role="Slave"');
@@ -79,10 +79,10 @@ describe('the parser for the output of crm_mon', () => {
 
   it('refuses empty, truncated and unexpected output', () => {
     refused('', /The output is empty/);
-    refused('Error: cluster is not available on this node', /no complete XML/);
-    refused('<a/>', /no complete XML/);
+    refused('Error: cluster is not available on this node', /incomplete or invalid XML/);
+    refused('<a/>', /incomplete or invalid XML/);
     refused('<pacemaker-result></pacemaker-result>', /cannot read the XML that crm_mon printed/);
-    refused(healthy.slice(0, healthy.length / 2), /no complete XML/);
+    refused(healthy.slice(0, healthy.length / 2), /incomplete or invalid XML/);
     refused(healthy.replace('online="true"', 'online="perhaps"'), /cannot read the XML that crm_mon printed/);
     refused(
       healthy.replaceAll('orphaned="false"', ''),

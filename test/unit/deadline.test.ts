@@ -7,7 +7,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../../src/util/d
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
 
-/** Reads `aborted` in a function. Otherwise TypeScript assumes that the value is the same as at an earlier check. */
+/** This is a function so that TypeScript does not narrow `signal.aborted` based on an earlier check. */
 const isAborted = (signal: AbortSignal | undefined): boolean => signal?.aborted === true;
 
 describe('runWithDeadline', () => {
@@ -17,7 +17,7 @@ describe('runWithDeadline', () => {
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
-  it('fails with the same error as the work', async () => {
+  it('passes on the error if the callback rejects', async () => {
     const failure = new Error('broken');
     await assert.rejects(
       runWithDeadline('x', 60_000, live(), () => Promise.reject(failure)),
@@ -25,7 +25,7 @@ describe('runWithDeadline', () => {
     );
   });
 
-  it('treats work that throws immediately like work that rejects', async () => {
+  it('turns a synchronous exception in the callback into a rejection', async () => {
     const signal = live();
     const failure = new Error('broken');
     const work = (): Promise<void> => {
@@ -35,7 +35,7 @@ describe('runWithDeadline', () => {
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
-  it('ends at the deadline even if the work ignores its signal, and removes its listeners', async () => {
+  it('times out and removes its listeners, even if the callback ignores the abort signal', async () => {
     const signal = live();
     let inner: AbortSignal | undefined;
     await assert.rejects(
@@ -50,7 +50,7 @@ describe('runWithDeadline', () => {
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
-  it('ends when the outer signal is aborted, and says what was interrupted', async () => {
+  it('rejects when the caller aborts, and says what was interrupted', async () => {
     const controller = new AbortController();
     const result = runWithDeadline('asking pg01', 60_000, controller.signal, () => never());
     controller.abort();
@@ -60,19 +60,19 @@ describe('runWithDeadline', () => {
     );
   });
 
-  it('does not start the work if the signal is already aborted', async () => {
+  it('does not run the callback if the signal is already aborted', async () => {
     const work = mock.fn(() => Promise.resolve());
     await assert.rejects(runWithDeadline('x', 5, AbortSignal.abort(), work), { code: 'aborted' });
     assert.equal(work.mock.callCount(), 0);
   });
 
-  it('uses the reason of the signal as the error if this reason is a PgcmError', () => {
+  it('passes on the abort reason unchanged if it is a PgcmError', () => {
     const reason = new PgcmError('lock-lost', 'the lock is gone');
     assert.equal(abortError(AbortSignal.abort(reason), 'x'), reason);
     assert.equal(abortError(AbortSignal.abort('other'), 'x').code, 'aborted');
   });
 
-  it('works with a deadline that is too long for a timer', async () => {
+  it('works with a deadline that is too long for setTimeout', async () => {
     const answer = runWithDeadline('x', 2 ** 40, live(), async () => {
       await new Promise((resolve) => setTimeout(resolve, 20));
       return 'answer';
@@ -88,7 +88,7 @@ describe('sleep', () => {
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
-  it('ends when the signal is aborted', async () => {
+  it('returns early when the signal is aborted', async () => {
     const controller = new AbortController();
     const result = sleep(2 ** 40, controller.signal);
     controller.abort();
@@ -106,7 +106,7 @@ describe('withEither', () => {
   });
 
   for (const which of [0, 1]) {
-    it(`aborts the work with the reason of signal ${which}, even if this signal was already aborted`, async () => {
+    it(`forwards an abort of signal ${which} to the callback, even if it happened before the call`, async () => {
       const reason = new PgcmError('aborted', 'enough');
       const sources = [new AbortController(), new AbortController()] as const;
       const reasonOf = withEither(sources[0].signal, sources[1].signal, async (on) => {

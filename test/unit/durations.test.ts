@@ -68,7 +68,7 @@ describe("durations in Go's notation", () => {
     it(`${ms} ms is written as ${text}`, () => assert.equal(formatDuration(ms), text));
   }
 
-  it('formatDuration writes a text that parseDuration reads as the same duration', () => {
+  it('a duration survives a round trip through formatDuration and parseDuration', () => {
     for (const ms of [1, 1.5, 999, 1_000, 61_001, 86_399_999, 0.123456, 0.000001]) {
       assert.equal(parseDuration(formatDuration(ms)), ms);
     }

@@ -31,7 +31,7 @@ describe('the record of who may be promoted', () => {
     assert.equal(entitlement.serialise(record), line);
   });
 
-  it('has the same values after it was written and read again, even while a member claims a new timeline', () => {
+  it('survives a round trip through serialise() and parse(), with or without a claim', () => {
     assert.deepEqual(entitlement.parse(Buffer.from(line), '/k'), {
       ...record,
       entitled: new Map([...record.entitled].sort()),

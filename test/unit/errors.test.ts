@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { describeError, hasCode, PgcmError } from '../../src/domain/errors.js';
 
 describe('errors', () => {
-  it('are retryable by default only if their code is unavailable or timed-out', () => {
+  it('are retryable by default only if their code is "unavailable" or "timed-out"', () => {
     assert.equal(new PgcmError('unavailable', 'x').retryable, true);
     assert.equal(new PgcmError('timed-out', 'x').retryable, true);
     assert.equal(new PgcmError('refused', 'x').retryable, false);
@@ -30,7 +30,7 @@ describe('the text of an error', () => {
     assert.equal(describeError(new Error('a\n  b\r\nc\u001b[2Jd\u2028e\n')), 'a b c [2Jd e');
   });
 
-  it('contains the errors of all addresses that were tried', () => {
+  it('lists every error of an AggregateError', () => {
     const error = new AggregateError([new Error('refused ::1'), new Error('refused 127.0.0.1')]);
     assert.equal(describeError(error), 'refused ::1, refused 127.0.0.1');
   });

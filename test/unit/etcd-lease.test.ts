@@ -7,7 +7,7 @@ import { eventually } from '../support/eventually.js';
 
 const forever = new AbortController().signal;
 
-/** Fake leases. The test decides how a keep-alive is answered. */
+/** A fake of etcd's lease API. Each test supplies the response to keep-alives. */
 class FakeLeases implements LeaseCalls {
   readonly name = 'etcd (fake)';
   readonly closing = new AbortController();
@@ -42,7 +42,7 @@ class FakeLeases implements LeaseCalls {
 
 const fails = (): Promise<number> => Promise.reject(new PgcmError('unavailable', 'etcd does not answer'));
 
-/** How long from `start` until the lease was lost, in ms. */
+/** Waits until the lease is lost, and returns the milliseconds since `start`. */
 async function lostAfter(lease: Lease, start: number): Promise<number> {
   await new Promise<void>((resolve) => {
     if (lease.lost.aborted) resolve();
@@ -52,13 +52,13 @@ async function lostAfter(lease: Lease, start: number): Promise<number> {
 }
 
 describe('a lease', () => {
-  it('is lost after 90% of its TTL, counted from the request and not from the answer', async () => {
+  it('is lost after 90% of its TTL, measured from when it was requested, not from when etcd replied', async () => {
     const etcd = new FakeLeases(fails);
     etcd.grantAfter = 1_500;
     const start = performance.now();
     const lease = await Lease.grant(etcd, 3, forever);
     const took = await lostAfter(lease, start);
-    // If the time counted from the answer, the lease would be lost after 4.2 s.
+    // If the TTL started with etcd's reply, the lease would be lost after 4.2 s.
     assert.ok(
       took >= 2_690 && took < 4_000,
       `the lease of 3 s must be lost after 2.7 s, but was lost after ${took} ms`,
@@ -82,7 +82,7 @@ describe('a lease', () => {
     const lease = await Lease.grant(etcd, 6, forever);
     await eventually(() => sent > 0);
     const took = await lostAfter(lease, sent);
-    // If the time counted from the answer, the lease would be lost after 7.4 s.
+    // If the TTL started with etcd's reply, the lease would be lost after 7.4 s.
     assert.ok(
       took >= 5_390 && took < 7_300,
       `the lease of 6 s must be lost after 5.4 s, but was lost after ${took} ms`,
@@ -101,7 +101,7 @@ describe('a lease', () => {
     assert.match(String(lease.lost.reason), /etcd says that the lease has ended/);
   });
 
-  it('is lost when its time is over, even if no timer has run yet', async () => {
+  it('is lost at its deadline, even if a blocked event loop keeps its timer from firing', async () => {
     const etcd = new FakeLeases(fails);
     const lease = await Lease.grant(etcd, 1, forever);
     const start = performance.now();
@@ -110,7 +110,7 @@ describe('a lease', () => {
     assert.match(String(lease.lost.reason), /did not run for 900ms/);
   });
 
-  it('is lost even if nobody checks it and its timer fires a little early', async () => {
+  it('notifies listeners of its loss even if its expiry timer fires slightly early', async () => {
     // Timers count whole milliseconds, so a timer can fire a little early. Then the lease must start another timer.
     const etcd = new FakeLeases(() => new Promise(() => undefined));
     let lost = 0;
@@ -122,7 +122,7 @@ describe('a lease', () => {
     await eventually(() => lost === 300, { limit: 5_000, every: 50 });
   });
 
-  it('stays lost if an answer arrives too late', async () => {
+  it('stays lost if the reply to a keep-alive arrives too late', async () => {
     let answer: (ttl: number) => void = () => undefined;
     const etcd = new FakeLeases(() => new Promise((resolve) => (answer = resolve)));
     const lease = await Lease.grant(etcd, 1, forever);

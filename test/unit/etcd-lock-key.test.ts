@@ -18,12 +18,12 @@ describe('the keys of the failover lock', () => {
     assert.equal(lockKey('/master', 0xabcn), '/master/abc');
   });
 
-  it('show who has the lock: the process with the oldest key, whatever the name of this key is', () => {
+  it('are ranked by age, not by name: the process with the oldest key holds the lock', () => {
     assert.equal(ownerOf([kv('/master/a', 9n), kv('/master/f', 7n), kv('/master/0', 8n)])?.key, '/master/f');
     assert.equal(ownerOf([]), undefined);
   });
 
-  it('name the holder, or show the key and its revision if the holder has stored no name', () => {
+  it('are shown with their revision, and with the lock holder if it is known', () => {
     const holder = { id: 'S1', host: 'pg01', pid: 42, since: '2025-01-01T00:00:00Z' };
     assert.equal(
       describeOwner(kv('/master/a', 9n, JSON.stringify(holder))),
@@ -42,12 +42,12 @@ describe('the keys of the failover lock', () => {
     '{"id":1,"host":"h","pid":2,"since":"s"}',
     '{"id":"S"}',
   ]) {
-    it(`contain no name if the value is ${value || 'empty'}`, () => {
+    it(`identify no lock holder if the value is ${value || 'empty'}`, () => {
       assert.equal(parseHolder(Buffer.from(value)), undefined);
     });
   }
 
-  it('are shown in messages without control characters', () => {
+  it('cannot inject control characters into messages', () => {
     const holder = { id: '\u001b[2J\n', host: 'x'.repeat(10_000), pid: 1, since: '' };
     const text = describeOwner(kv('/master/\u001b[0m', 9n, JSON.stringify(holder)));
     // oxlint-disable-next-line no-control-regex

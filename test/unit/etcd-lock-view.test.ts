@@ -5,12 +5,13 @@ import { monotonic } from '../../src/util/clock.js';
 
 const forever = new AbortController().signal;
 
-/** Calculates a value from the time since the lock was found, in ms. */
+/** A value that changes over time. `elapsed` is the time since the fake etcd was created, in ms. */
 type Over<T> = (elapsed: number) => T;
 
 /**
- * A fake etcd that contains the lock of one switchover.
- * @param remaining the remaining time of the lease, in ms. Undefined: the lease has ended
+ * A fake etcd in which a switchover holds the failover lock. While it runs, a switchover keeps renewing the lock's
+ * lease.
+ * @param remaining the lease's remaining TTL in ms, or undefined once the lease has expired
  * @param term the Raft term of etcd. It rises when etcd elects a new leader
  */
 function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LeaseLookCalls {
@@ -41,11 +42,11 @@ const outcomeOf = async (
   return await view.removeDead(found, forever);
 };
 
-it('a switchover counts as dead if its lease shows 0 s left for 2 s and then expires', async () => {
+it('a switchover counts as dead if its lease expires, even if the TTL first stays at zero for 2 s', async () => {
   assert.equal(await outcomeOf((elapsed) => (elapsed < 2_000 ? 0 : undefined)), 'removed');
 });
 
-it('a switchover counts as alive if it renews its lease in the last second', async () => {
+it('a switchover counts as alive if it renews its lease just before expiry', async () => {
   assert.equal(await outcomeOf((elapsed) => (elapsed < 1_500 ? 0 : 9_000)), 'alive');
 });
 

@@ -22,7 +22,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('b', 0), 0);
   });
 
-  it('is not written again if the watch only reports current or earlier writes of this process', () => {
+  it('is not rewritten after an etcd watch event that is stale or just echoes the last write', () => {
     const key = new RegisteredKey();
     key.see(kv(10n), 10n);
     key.wrote('a', 10n);
@@ -44,7 +44,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('a', 0), 0);
   });
 
-  it('must be written again after a delay if another process overwrites it, and each time the delay is longer', () => {
+  it('is rewritten with exponential backoff if another process keeps overwriting it', () => {
     const key = new RegisteredKey();
     key.wrote('a', 10n);
     const waits = [1, 2, 3, 4, 5, 6].map((round) => {

@@ -13,18 +13,18 @@ const kv = (key: string, modRevision: bigint): KeyValue => ({
 });
 const put = (key: string, revision: bigint): Change => ({ kind: 'put', kv: kv(key, revision) });
 const del = (key: string, modRevision: bigint): Change => ({ kind: 'delete', key, modRevision });
-/** Updates the view with the result of a read. No watch has reported anything during this read. */
+/** Updates the view with the result of a read. Assumes that no watch event arrived during the read. */
 const read = (view: View, keys: readonly KeyValue[], revision: bigint): string =>
   view.replace(keys, revision, view.asOf);
 const known = (view: View): readonly string[] => view.keys.map(({ value }) => value.toString());
 
-/** A view is a local copy of some keys in etcd. Reads and the reports of a watch update the copy. */
+/** A view is a local copy of some keys in etcd. It is updated by reads and by watch events. */
 describe('the view of keys in etcd', () => {
-  it('changes with the first read, even if there are no keys', () => {
+  it('reports the first read as a change, even if there are no keys', () => {
     assert.equal(read(new View(), [], 7n), 'changed');
   });
 
-  it('changes at a later read only if the keys in etcd have changed', () => {
+  it('reports a later read as a change only if the keys in etcd have changed', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.equal(read(view, [kv('a', 5n)], 8n), 'same');
@@ -50,7 +50,7 @@ describe('the view of keys in etcd', () => {
     assert.deepEqual(known(view), ['a@9']);
   });
 
-  it('does not restore a deleted key because of an older read', () => {
+  it('does not let a stale read bring back a deleted key', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.ok(view.apply([del('a', 9n)]));
@@ -80,7 +80,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(view, [kv('a', 991n)], 991n), 'same');
   });
 
-  it('notices a restore even if etcd has already reached the old revision again', () => {
+  it('notices a restore even if etcd has already caught up with its pre-restore revision', () => {
     const older = new View();
     read(older, [kv('a', 995n)], 1_000n);
     assert.equal(read(older, [kv('a', 900n)], 1_010n), 'restored');
@@ -95,14 +95,14 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(backAgain, [kv('a', 900n)], 1_010n), 'restored');
   });
 
-  it('notices a restore if etcd answers with a lower revision than an earlier write returned', () => {
+  it('notices a restore if a read returns a lower revision than an earlier write did', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.equal(view.replace([kv('a', 5n)], 8n, 7n, 8n), 'same');
     assert.equal(view.replace([kv('a', 5n)], 8n, 8n, 9n), 'restored');
   });
 
-  it('does not mistake the deletion of a key during a read for a restore of etcd', () => {
+  it('does not report a restore when a key is deleted during a read', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     view.apply([del('a', 8n)]);

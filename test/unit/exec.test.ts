@@ -20,7 +20,7 @@ async function pidIn(name: string): Promise<number> {
   return Number(readFileSync(file, 'utf8'));
 }
 
-/** Whether the process runs. A zombie does not count: it has ended, but its parent has not read its exit status yet. */
+/** True if the process exists and is not a zombie. */
 function isRunning(pid: number): boolean {
   try {
     return !/^State:\s*[ZX]/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
@@ -80,7 +80,7 @@ describe('exec', () => {
     await eventually(() => !isRunning(child));
   });
 
-  it('passes the input to the program, and its error output to the caller while it runs', async () => {
+  it('writes the input to stdin, and streams stderr to the caller', async () => {
     const said: string[] = [];
     const onError = (text: string): void => void said.push(text);
     const result = await exec('sh', ['-c', 'cat; echo done >&2'], { ...usual, input: 'secret', onError });
@@ -93,7 +93,7 @@ describe('exec', () => {
     await assert.rejects(call, (error: Error) => error.message.startsWith('asking pg02: exit status 1'));
   });
 
-  it('kills a program when the signal is aborted', async () => {
+  it('kills a program when the AbortSignal fires', async () => {
     const controller = new AbortController();
     const call = exec(...sh(`echo $$ > ${folder}/aborted; exec sleep 1000`), {
       ...usual,
@@ -129,7 +129,7 @@ describe('exec', () => {
 });
 
 describe('execOk', () => {
-  it('quotes the error output of a failed program, or its normal output if there is no error output', async () => {
+  it('quotes the stderr of a failed program, or its stdout if stderr is empty', async () => {
     await assert.rejects(execOk(...sh('echo why >&2; exit 7'), usual), { message: /exit status 7: why$/ });
     await assert.rejects(execOk(...sh('echo because; exit 7'), usual), {
       message: /exit status 7: because$/,

@@ -15,7 +15,7 @@ describe('the fault cases', () => {
     );
   });
 
-  it('contain every victim with both signals in every step, each combination once', () => {
+  it('contain each combination of victim, signal and step exactly once', () => {
     assert.equal(allCases.length, victims.length * signals.length * stepNames.length);
     assert.equal(new Set(allCases.map(({ name }) => name)).size, allCases.length);
   });
@@ -32,7 +32,7 @@ describe('the fault cases', () => {
       assert.equal(
         statuses.includes('killed'),
         one.victim === 'command' && one.signal === 'SIGKILL',
-        `${one.name}: only a command that gets SIGKILL may end without an exit status`,
+        `${one.name}: the status "killed" must be allowed if and only if pgcm failover gets SIGKILL`,
       );
     }
   });
@@ -47,7 +47,7 @@ describe('the fault cases', () => {
     for (const step of stepNames)
       assert.ok(
         subset.some((one) => one.step === step),
-        `no case of the subset is in the step ${step}`,
+        `no case of the subset covers the step ${step}`,
       );
   });
 
@@ -61,7 +61,7 @@ describe('the fault cases', () => {
 });
 
 describe('npm run test:faults', () => {
-  it('refuses an invalid regular expression with one line and the status 2', () => {
+  it('prints a one-line error and exits with status 2 if the regular expression is invalid', () => {
     const program = fileURLToPath(new URL('../faults/main.js', import.meta.url));
     const { status, stderr } = spawnSync(process.execPath, [program, '--list', '('], { encoding: 'utf8' });
     assert.match(stderr, /^test:faults: '\(' is not a valid pattern: .*\n$/);

@@ -56,7 +56,7 @@ describe('a switchover step that is blocked by a test', () => {
     end: ['asked', 'answer target'],
   };
   for (const point of ['begin', 'answer', 'end'] as const) {
-    it(`waits at the moment "${point}" while the file exists, and then continues`, async () => {
+    it(`waits at "${point}" while the file exists, and then continues`, async () => {
       const ended = run(point);
       await eventually(() => held === 1);
       await stays(() => done.join() === before[point].join(), 100);
@@ -75,7 +75,7 @@ describe('a switchover step that is blocked by a test', () => {
     assert.ok(existsSync(file));
   });
 
-  it('is refused if the switchover has no step of that name', () => {
+  it('throws if the test names a step that does not exist', () => {
     const hold = { step: 'nothing', point: 'begin', file, tell: () => undefined } as const;
     assert.throws(() => heldSteps([migrate], hold), /no step 'nothing'/);
   });

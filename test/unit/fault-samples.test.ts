@@ -12,7 +12,7 @@ function samples(from: number, ...timelines: readonly (number | undefined)[]): r
 }
 
 describe('the code that finds out which node was the primary, and when', () => {
-  it('joins samples on the same timeline, unless there is a gap between them', () => {
+  it('merges consecutive samples on the same timeline into one period', () => {
     assert.deepEqual(primaryPeriods('pg01', samples(0, 1, 1, undefined, 1, 3)), [
       { node: 'pg01', timeline: 1, from: 5, to: 205 - 5 },
       { node: 'pg01', timeline: 1, from: 605, to: 605 },
@@ -28,7 +28,7 @@ describe('the code that finds out which node was the primary, and when', () => {
     assert.deepEqual(doublePrimaries(seen), []);
   });
 
-  it('finds two primaries at once', () => {
+  it('detects two simultaneous primaries', () => {
     const seen = new Map([
       ['pg01', samples(0, 1, 1, 1, undefined)],
       ['pg02', samples(3, undefined, 2, 2, 2)],

@@ -24,12 +24,12 @@ describe('the result of a switchover (exit status, log, and report in etcd)', ()
 
   const wrong: readonly [string, ReturnType<typeof contradictions>, RegExp][] = [
     [
-      'the log shows another exit status',
+      'the log shows the wrong exit status',
       contradictions(4, 0, report(4, ['pause']), true),
       /log contains status 0/,
     ],
     [
-      'the report shows another exit status',
+      'the report shows the wrong exit status',
       contradictions(4, 4, report(0), true),
       /report contains status 0/,
     ],
@@ -50,7 +50,7 @@ describe('the result of a switchover (exit status, log, and report in etcd)', ()
     it(`is inconsistent: ${what}`, () => assert.match(found.join('; '), expected));
   }
 
-  it('may lack the report if the command could not write one', () => {
+  it('needs no report if pgcm failover was unable to write one', () => {
     assert.deepEqual(contradictions(6, 6, undefined, false), []);
   });
 });

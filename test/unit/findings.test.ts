@@ -15,7 +15,7 @@ interface Case {
   readonly what: string;
   readonly change?: (facts: Facts) => Facts;
   readonly options?: Partial<SwitchoverOptions>;
-  /** The expected finding: its severity (weight), its kind, the affected node or proxy, and a pattern for its text. */
+  /** What the pre-switchover checks must report: [severity, kind, affected node or proxy, pattern for the text]. */
   readonly finds: readonly [Finding['weight'], string, string, RegExp];
 }
 
@@ -123,7 +123,7 @@ const obstacles = (
 const families: Readonly<Record<string, readonly Case[]>> = {
   nodes: [
     {
-      what: 'a node reports an unhealthy part',
+      what: 'a node reports an unhealthy component',
       change: (facts) =>
         withNode(facts, 'pg03', (node) => ({
           ...node,
@@ -139,12 +139,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'unhealthy', 'pg03', /etcd: silent/],
     },
     {
-      what: 'a node reports that it is unhealthy, but does not name the unhealthy part',
+      what: 'a node reports that it is unhealthy, but does not say which component is broken',
       change: ill([]),
       finds: ['forbids', 'unhealthy', 'pg03', /does not name the broken part/],
     },
     {
-      what: 'a node reports an unhealthy part that pgcm does not know',
+      what: 'a node reports that an unknown component is unhealthy',
       change: ill([{ part: 'disk', healthy: false, message: 'full' }]),
       finds: ['forbids', 'unhealthy', 'pg03', /disk: full/],
     },
@@ -184,7 +184,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['overridable', 'no-role', 'pg01', /\(no password\).*up to 1025MB/],
     },
     {
-      what: 'a node cannot be inspected, because its supervise is too old',
+      what: 'a node cannot be inspected, because it runs an old version of pgcm supervise',
       change: (facts) =>
         withNode(facts, 'pg03', (node) => ({
           ...node,
@@ -205,7 +205,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'two-primaries', '', /pg01, pg03/],
     },
     {
-      what: 'a dead switchover has left a request to move the primary',
+      what: 'a crashed switchover has left behind its request to move the primary',
       change: manager('pg02', { moves: ['dead'] }),
       finds: ['forbids', 'leftover-move', '', /switchover dead/],
     },
@@ -233,12 +233,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'no-sync-standby', 'pg02', /do not wait/],
     },
     {
-      what: 'another host connects to the primary with the name of the standby',
+      what: 'a replication connection uses the name of the standby, but comes from another host',
       change: sender('pg02', { address: '10.77.0.99' }),
       finds: ['forbids', 'no-sync-standby', 'pg02', /10\.77\.0\.99/],
     },
     {
-      what: 'a standby that is not synchronous does not answer the primary',
+      what: 'an asynchronous standby has stopped replying to the primary',
       change: sender('pg03', { stale: 'no reply for 40s' }),
       finds: ['forbids', 'stale-walsender', 'pg03', /no reply for 40s/],
     },
@@ -300,12 +300,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'lock-held', '', /other \(on ops1, pid 7, since 2026-01-01/],
     },
     {
-      what: 'the history cannot be read from etcd',
+      what: 'the switchover history cannot be read from etcd',
       change: (facts) => ({ ...facts, history: { kind: 'failure', error: 'etcd: silent', why: 'other' } }),
       finds: ['notice', 'etcd-silent', '', /etcd: silent/],
     },
     {
-      what: 'the history is empty, so only the longest possible wait of clients is known',
+      what: 'the switchover history is empty, so pgcm can only give an upper limit for the pause',
       change: history(),
       options: { pauseExpiry: 25_000 },
       finds: [
@@ -345,7 +345,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
   ],
   'proxies and PgBouncer': [
     {
-      what: 'a proxy uses an older address of the primary',
+      what: 'a proxy uses an outdated route',
       change: proxies(
         proxyOf('app01', {
           route: { address: '10.77.0.11', revision: 0n, appliedAt: '2026-01-01T00:00:00Z' },
@@ -464,14 +464,14 @@ describe('findings', () => {
     assert.deepEqual(refusing(switchoverFindings(own, options, 'test'), { force: false }), []);
   });
 
-  it('if no member is a safe target for --to, the finding says what to do next', async () => {
+  it('if --to is refused and no other member is a safe target, the finding says what to do next', async () => {
     const { facts, options } = await healthyFacts();
     const none = sender('pg02', { state: 'catchup' })(facts);
     const [refusal] = switchoverFindings(none, { ...options, to: 'pg03' }, 'test');
     assert.match(refusal?.wayOut ?? '', /no member can take over safely now: start .*--dry-run/);
   });
 
-  it('the advice is about PGSQL.lock if PostgreSQL is down, and about the role if PostgreSQL rejects the login', async () => {
+  it('the suggested fix depends on whether PostgreSQL is down or rejects the login', async () => {
     const { facts, options } = await healthyFacts();
     const wayOut = (message: string): string | undefined => {
       const found = switchoverFindings(
@@ -491,7 +491,7 @@ describe('findings', () => {
     assert.doesNotMatch(missing, /PGSQL\.lock/);
   });
 
-  it('a node that does not answer is not reported as missing from failover-api-endpoints', async () => {
+  it('an unreachable node is reported as unreachable, not as missing from failover-api-endpoints', async () => {
     const { facts, options } = await healthyFacts();
     const why = { kind: 'failure', error: 'connection refused', why: 'other' } as const;
     for (const name of ['pg01', 'pg02']) {
@@ -504,7 +504,7 @@ describe('findings', () => {
     }
   });
 
-  it('the advice says when an abandoned lock expires: 60 s for pgsql-cluster-manager, 10 s for pgcm', async () => {
+  it('the finding says when an abandoned lock expires: after 10 s if pgcm took it, after 60 s if pgsql-cluster-manager did', async () => {
     const { facts, options } = await healthyFacts();
     const holder = { id: 'other', host: 'ops1', pid: 7, since: '2026-01-01T00:00:00Z' };
     for (const [who, seconds] of [
@@ -533,7 +533,7 @@ describe('findings', () => {
     assert.match(describeWeighed(blocker, false), /^overridable: .*SELECT 1; forbids: pg03: .*terminate/);
   });
 
-  it('one earlier move of the primary is enough to predict the pause, even if its clean-up failed', async () => {
+  it('one earlier switchover, even with a failed clean-up, is enough to estimate the length of the pause', async () => {
     const { facts, options } = await healthyFacts();
     const refused = reportOf('refused', {
       status: 3,
@@ -549,7 +549,7 @@ describe('findings', () => {
     }
   });
 
-  it('an empty history is reported only if the history could be read from etcd', async () => {
+  it('an unreadable history is not reported as empty', async () => {
     const { facts, options } = await healthyFacts();
     const unread: Facts = { ...facts, history: { kind: 'failure', error: 'etcd: silent', why: 'other' } };
     const kinds = switchoverFindings(unread, options, 'test').map(({ kind }) => kind);
@@ -567,7 +567,7 @@ describe('findings', () => {
     );
   });
 
-  it('--force overrides only findings with the weight overridable', async () => {
+  it('--force overrides only findings that are marked "overridable"', async () => {
     const { facts, options } = await healthyFacts();
     const both = transaction({ age: 61_000 })(sender('pg03', { stale: 'no reply' })(facts));
     const found = switchoverFindings(both, options, 'test');

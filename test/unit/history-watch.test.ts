@@ -72,7 +72,7 @@ describe('the metric that counts switchovers', () => {
     await eventually(() => reads === (reads = feed.reads), { every: 100 });
   });
 
-  it('does not count switchovers from before the first scrape, but shows the latest of them', async () => {
+  it('does not count switchovers from before the first scrape, but reports the newest one as the last switchover', async () => {
     feed.add('done');
     feed.add('rolled-back');
     start();
@@ -111,7 +111,7 @@ describe('the metric that counts switchovers', () => {
     assert.deepEqual(counted(), { refused: 1 });
   });
 
-  it('logs once that etcd does not answer, and continues when etcd answers again', async () => {
+  it('logs an etcd outage only once, and recovers when etcd is back', async () => {
     feed.failure = new PgcmError('unavailable', 'etcd is gone');
     start();
     watch.scraped();

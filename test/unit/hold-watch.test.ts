@@ -48,8 +48,8 @@ class FakePauses {
 }
 
 /**
- * A hold: the proxy pauses its clients, because it finds no primary. A probe: the proxy checks whether the primary
- * accepts clients. The route: the published address of the primary.
+ * The proxy probes the route (the published address of the primary) to see whether the primary accepts clients. If it
+ * does not, the proxy pauses its clients. This pause is called a hold.
  */
 describe('a proxy that watches for the loss of the primary', () => {
   let pauses: FakePauses;
@@ -78,7 +78,8 @@ describe('a proxy that watches for the loss of the primary', () => {
     lost = false;
     start(60_000);
     routed(old, 1n);
-    // Wait for one successful probe. Until then, a failed probe starts no hold: its settings could just be wrong.
+    // Wait for one successful probe. Until then, a failed probe does not start a hold, because the probe could simply
+    // be misconfigured.
     await eventually(() => asked.length > 0);
   });
   afterEach(async () => {
@@ -147,7 +148,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     });
   }
 
-  it('closes no connections after a single probe without an answer', async () => {
+  it('keeps the connections open after a single unanswered probe', async () => {
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
@@ -160,7 +161,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(cuts, []);
   });
 
-  it('closes the connections to the primary once, after two probes without an answer', async () => {
+  it('closes the connections to the primary after two unanswered probes, and only once', async () => {
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     await asksAgain(4);
@@ -206,7 +207,7 @@ describe('a proxy that watches for the loss of the primary', () => {
         pauses.status.set({ ...pauses.status.value, reasons: [reason] });
         await new Promise((resolve) => setTimeout(resolve, 10));
         routed(address, revision);
-        // The pause of the clients ends in the same turn of the event loop.
+        // The route changes and the pause ends in the same turn of the event loop.
         pauses.status.set({ ...pauses.status.value, reasons: [] });
         pause.set({ kind: 'running' });
         await eventually(() => asked.at(-1) === address);
@@ -252,7 +253,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(pauses.orders, []);
   });
 
-  it('ends the hold after a new route, even during a probe, and closes the connections to the old primary', async () => {
+  it('ends the hold and closes the old connections if a new route arrives while a probe hangs', async () => {
     findings.set(old, { kind: 'gone', why: 'refused' });
     await eventually(isHeld);
     findings.set(old, 'hangs');
@@ -272,7 +273,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.equal(isHeld(), true);
   });
 
-  it('tries to end the hold until it succeeds', async () => {
+  it('retries if it fails to release the held clients', async () => {
     findings.set(old, { kind: 'gone', why: 'refused' });
     await eventually(isHeld);
     pauses.refusals = 2;
@@ -289,7 +290,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.equal(isHeld(), true);
   });
 
-  it('logs that hold-timeout has passed, and does not hold clients again for the same loss', async () => {
+  it('logs that hold-timeout has expired, and does not hold clients again during the same outage', async () => {
     await restart(50);
     findings.set(old, { kind: 'gone', why: 'refused' });
     await eventually(() => watch.state.value.kind === 'over');
@@ -317,7 +318,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(isHeld);
   });
 
-  it('counts the time that clients have waited in a failed switchover as part of hold-timeout', async () => {
+  it('counts the pause of a failed switchover towards hold-timeout', async () => {
     await restart(400);
     const begun = performance.now();
     pause.set({ kind: 'paused', request: '1' });
@@ -344,7 +345,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(() => watch.state.value.kind === 'none');
   });
 
-  it('does not count the time that clients have waited in a successful switchover as part of hold-timeout', async () => {
+  it('does not count the pause of a successful switchover towards hold-timeout', async () => {
     await restart(60_000);
     pause.set({ kind: 'paused', request: '1' });
     await new Promise((resolve) => setTimeout(resolve, 200));

@@ -22,7 +22,7 @@ describe('waiting until a process is idle', () => {
     assert.equal(other.left(), 0);
   });
 
-  it('ends after its time limit if there is always work', async () => {
+  it('times out if the process stays busy', async () => {
     const other = work(30, 20);
     await untilIdle(60);
     assert.ok(other.left() > 0, 'the wait must end at its time limit, and not when all work is done');

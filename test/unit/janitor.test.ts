@@ -15,11 +15,11 @@ const held = (id: string | undefined): FoundLock => ({
 });
 
 /**
- * A switchover asks the cluster manager (such as Pacemaker) to move the primary. If the switchover dies, the janitor
- * withdraws this request. pgcm's predecessor, pgsql-cluster-manager, stores no switchover id in the failover lock or in
- * its requests, so they are "unnamed".
+ * A switchover asks the cluster manager (such as Pacemaker) to move the primary. If `pgcm failover` dies, a background
+ * task (the janitor) withdraws this move request. pgcm's predecessor, pgsql-cluster-manager, stores no switchover id in
+ * the failover lock or in its move requests. These tests call such switchovers and requests "unnamed".
  */
-describe('the service that withdraws the requests of dead switchovers', () => {
+describe('the janitor, which withdraws move requests left behind by dead switchovers', () => {
   let manager: FakeManager;
   let owner: FoundLock | undefined | PgcmError;
   let log: FakeLog;
@@ -58,7 +58,7 @@ describe('the service that withdraws the requests of dead switchovers', () => {
     await eventually(() => manager.requests.length === 0);
   });
 
-  it('withdraws nothing while the holder of the lock is not known, and logs this problem once', async () => {
+  it('withdraws nothing while the lock cannot be read from etcd, and logs the error once', async () => {
     owner = new PgcmError('unavailable', 'etcd has no quorum');
     manager.requests.push('dead');
     await stays(() => manager.requests.length === 1, 100);
@@ -79,7 +79,7 @@ describe('the service that withdraws the requests of dead switchovers', () => {
     assert.deepEqual(manager.requests, ['new']);
   });
 
-  it('keeps an unnamed request while an unnamed switchover holds the lock, and for at least one check after that', async () => {
+  it('waits at least one check after an unnamed switchover releases the lock before withdrawing its request', async () => {
     owner = held(undefined);
     manager.requests.push(UNNAMED);
     await stays(() => manager.requests.length === 1, 100);
@@ -90,7 +90,7 @@ describe('the service that withdraws the requests of dead switchovers', () => {
       looks >= before + 1,
       'an unnamed request must stay for at least one more check after the lock was released',
     );
-    // A switchover of pgcm holds the lock, so the unnamed switchover has lost the lock.
+    // Now the lock holder has an id, so an unnamed request cannot belong to it and must be withdrawn.
     owner = held('alive');
     manager.requests.push(UNNAMED);
     await eventually(() => manager.requests.length === 0);

@@ -46,7 +46,7 @@ describe('the log', () => {
     assert.deepEqual([id, part], ['y', 'b']);
   });
 
-  it('puts the name of the cluster manager into events about the cluster manager, and into no other events', () => {
+  it('includes the name of the cluster manager in an event name only if the event concerns that manager', () => {
     const { lines, log } = capture('json');
     let manager: string | undefined;
     const named = managerLog(log, () => manager).with({ id: 'x' });
@@ -70,7 +70,7 @@ describe('the log', () => {
 });
 
 describe('logfmt', () => {
-  it('quotes text that would end a value or control the terminal', () => {
+  it('quotes values that contain separators or terminal control characters', () => {
     assert.equal(
       toLogfmt({
         event: 'e',

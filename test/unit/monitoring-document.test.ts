@@ -7,7 +7,7 @@ import { packageFile } from '../../src/util/package-root.js';
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');
 
 describe('the documentation of the metrics', () => {
-  it('describes every metric as it is declared', () => {
+  it('matches the metric definitions in the code', () => {
     assert.ok(
       document === withMetricsTable(document),
       'docs/monitoring.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
@@ -15,7 +15,7 @@ describe('the documentation of the metrics', () => {
     assert.ok(allMetrics().length > 25);
   });
 
-  it('mentions only metrics that exist, in the alerts as well', () => {
+  it('mentions no unknown metric in its text or its alert rules', () => {
     const known = new Set(allMetrics().map(({ metric }) => metric.name));
     const named = document.match(/\bpgcm_[a-z_]+/g) ?? [];
     assert.deepEqual(
@@ -24,7 +24,7 @@ describe('the documentation of the metrics', () => {
     );
   });
 
-  it('uses names as Prometheus recommends', () => {
+  it('follows the Prometheus naming conventions', () => {
     for (const { metric } of allMetrics()) {
       const { name, type, help, labels } = metric;
       assert.match(name, /^pgcm_[a-z][a-z_]*[a-z]$/);

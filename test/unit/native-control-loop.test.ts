@@ -20,7 +20,6 @@ const standby: View = {
   ...{ primary: 'works', stream: 'fits', isPromotable: true, isClaimed: false, isRequested: false },
 };
 
-/** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('the loop that runs PostgreSQL', () => {
   let did: string[];
   let reports: string[];
@@ -99,7 +98,7 @@ describe('the loop that runs PostgreSQL', () => {
 
   /**
    * A fake PostgreSQL. A call fails if `failures` contains an error for it. Each successful call makes the member a
-   * healthy standby again, except for a fast stop, which only prepares pg_rewind.
+   * healthy standby again, except for a fast stop, which is only the step before pg_rewind.
    */
   function fakeServer(): Server {
     const does = (name: string): Promise<void> => {
@@ -140,13 +139,13 @@ describe('the loop that runs PostgreSQL', () => {
     await eventually(() => view === standby);
   };
 
-  it('before a rewind, the member removes itself from the record, and stops PostgreSQL cleanly', async () => {
+  it('before a rewind, the member leaves the entitlement record and stops PostgreSQL cleanly', async () => {
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01']);
     assert.equal(log.of(events.nativeRepaired)[0]?.['why'], 'other WAL');
   });
 
-  it('if pg_rewind cannot repair the data, the member copies the data', async () => {
+  it('if pg_rewind cannot repair the data, the member takes a new base backup', async () => {
     failures.set('rewind from pg01', new PgcmError('refused', 'the WAL is gone'));
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01', 'copy pg01']);
@@ -192,7 +191,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('follow pg01'));
   });
 
-  it('a member does not interrupt the promotion of another member that began a moment ago', async () => {
+  it('a member does not interfere when another member has just started its promotion', async () => {
     store.put({ ...store.record, claim: { member: 'pg03', timeline: 4 }, highest: 4 });
     view = { ...standby, primary: 'lost' };
     loop.wake();

@@ -44,7 +44,7 @@ class Host {
   comparison: Comparison = { kind: 'fits' };
   etcdHeard = true;
   allStream = false;
-  /** Listens in place of the PostgreSQL of the other member. */
+  /** A TCP listener that stands in for the other member's PostgreSQL. */
   readonly postgres = createServer((socket) => socket.destroy()).unref();
   readonly shared: SharedState;
   readonly observer: Observer;
@@ -157,7 +157,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.deepEqual([state, timeline, isKnown], ['primary', 3, true]);
     });
 
-    it('after pgcm starts, an unresponsive PostgreSQL counts as a possible primary until hang-timeout', async () => {
+    it('after pgcm starts, an unresponsive PostgreSQL counts as a possible primary until hang-timeout expires', async () => {
       host.role = silent;
       assert.equal(await host.decides(), 'starting');
       assert.equal((await host.look()).isKnown, false);
@@ -181,7 +181,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'unconfirmed');
     });
 
-    it('without etcd, the primary keeps running as long as all promotable standbys stream from it', async () => {
+    it('a primary that cannot reach etcd keeps running while all promotable standbys stream from it', async () => {
       assert.equal(await host.decides(), 'primary');
       assert.equal(host.observer.isSure, true);
       host.etcdHeard = false;
@@ -207,7 +207,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('the primary counts as lost if its host does not answer, or reports that it runs no primary', async () => {
+    it('the primary counts as lost if its host is unreachable or reports that it is no longer the primary', async () => {
       host.host = 'silent';
       assert.equal(await host.decides(), 'lost');
       host.isAnswered = true;
@@ -221,14 +221,14 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'lost');
     });
 
-    it('an outdated report, or one with the state unknown, does not make the primary count as lost', async () => {
+    it('the primary does not count as lost just because its status report is stale or says "unknown"', async () => {
       host.reports({ primaryOf: 0, record: 2 });
       assert.equal(await host.decides(), 'standby');
       host.reports({ primaryOf: 0, state: 'unknown' });
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('if pgcm is down on the primary, that primary is lost only if PostgreSQL is down or frozen', async () => {
+    it('a primary whose pgcm is down counts as lost only if its PostgreSQL is also down or frozen', async () => {
       host.tells({ reports: [] });
       assert.equal(await host.decides(), 'standby');
       host.role = { ...standby, receives: false };
@@ -251,7 +251,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'incomplete');
     });
 
-    it('if several standbys may be promoted, they try one after another, in the order of their names', async () => {
+    it('promotable standbys try to take over one at a time, in name order', async () => {
       host.writes({ ...record, entitled: new Map(['pg01', 'pg02', 'pg00'].map((name) => [name, 0x100n])) });
       const all = { ...blank, streams: true };
       host.tells({ reports: ['pg00', 'pg01'].map((name) => ({ ...all, name, state: 'standby' })) });
@@ -259,7 +259,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       await eventually(async () => (await host.decides()) === 'lost');
     });
 
-    it('the standby with the most WAL tries first, and a standby whose claim has failed tries last', async () => {
+    it('the standby with the most WAL is first in line for promotion, but goes last after a failed attempt', async () => {
       const entitled = new Map(['pg01', 'pg02', 'pg00'].map((name) => [name, 0x100n]));
       host.writes({ ...record, entitled });
       const tell = (other: bigint): void =>
@@ -280,7 +280,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(decision, 'lost');
     });
 
-    it('a standby is repaired only if a comparison shows that its WAL differs from the WAL of the primary', async () => {
+    it('a standby is repaired only if a comparison shows that its WAL has diverged from the primary', async () => {
       host.role = { ...standby, receives: false };
       host.comparison = { kind: 'unknown', why: 'the password is wrong' };
       assert.equal(await host.decides(), 'standby');
@@ -313,8 +313,8 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host = await new Host('pg02').begin();
     });
 
-    // If the member had data before, its disk may just not be mounted.
-    it('an empty data directory gets a copy only if this member never had data of this cluster', async () => {
+    // If the member had data before, the directory may be empty only because its disk is not mounted.
+    it('an empty member takes a base backup only if it has never held data from this cluster', async () => {
       host.reports({});
       const lost = { systemIdentifier: '7', advice: 'mount it' };
       host.state = { kind: 'empty', lost };
@@ -339,7 +339,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
     });
   });
 
-  it('if the record in etcd is missing or outdated, the member only waits, and the advice says why', async () => {
+  it('if the record in etcd is missing or outdated, the member waits and reports why', async () => {
     const host = await new Host('pg01').begin();
     host.shared.see({ kind: 'missing', revision: 99n });
     assert.equal(await host.decides(), 'untrusted');

@@ -10,7 +10,8 @@ const never = new AbortController().signal;
 
 /**
  * "The record" is the key in etcd that names the primary and the members that may be promoted. Each member remembers
- * the newest version that it has seen. This reveals an outdated record, for example after a restore of etcd.
+ * the newest version that it has seen. By asking the others, a member can detect that the record in etcd is outdated,
+ * for example after etcd was restored from a backup.
  */
 describe('asking the other members for the newest record', () => {
   const address = parseAddress('10.0.0.1');
@@ -33,7 +34,7 @@ describe('asking the other members for the newest record', () => {
     assert.deepEqual(await asking.newestSeen(never), newer);
   });
 
-  it('waits for a slow member that did not answer last time, if pgcm runs there again', async () => {
+  it('waits for a slow member that was down but is running again', async () => {
     let [ms, runs] = [3_600_000, false];
     const asking = peers(() => ms, () => runs); // oxfmt-ignore
     assert.equal(await asking.newestSeen(never), undefined);
@@ -43,7 +44,7 @@ describe('asking the other members for the newest record', () => {
 });
 
 describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {
-  it('the primary answers each new liveness check, and the answer expires with its status report', () => {
+  it('the primary answers each liveness check in its status report, so the answer is gone when that report expires', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

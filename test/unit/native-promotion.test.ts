@@ -112,21 +112,21 @@ describe('removing a member from the record of who may be promoted', () => {
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('the record is written even if the member is not in it, so that no delayed write can add it', async () => {
+  it('removing an absent member still rewrites the record, to invalidate delayed writes that would add the member', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);
     assert.deepEqual([...store.record.entitled.keys()], ['pg01']);
   });
 
-  it('the write is repeated if another process has written first, or if the answer of etcd was lost', async () => {
+  it('the write is retried after a conflicting write or a lost reply from etcd', async () => {
     store.fates.push('refused', 'doubt-late');
     await leave('pg02');
     assert.equal(store.late?.(), false);
     assert.deepEqual([...store.record.entitled.keys()], ['pg01']);
   });
 
-  it('the primary, and a member that is being promoted, stay in the record', async () => {
+  it('neither the primary nor a member that is being promoted can be removed', async () => {
     await assert.rejects(leave('pg01'), (error) => hasCode(error, 'conflict'));
     store.put({ ...record, claim: { member: 'pg02', timeline: 5 } });
     await assert.rejects(leave('pg02'), (error) => hasCode(error, 'conflict'));

@@ -54,7 +54,7 @@ describe('what a member knows from etcd', () => {
     assert.equal(stored.counter, 6);
   });
 
-  it('a member must not act while its disk is too full to store the newest record, and continues afterwards', async () => {
+  it('saving the newest record fails while the disk is full, and succeeds once there is space again', async () => {
     isDiskFull = true;
     see({});
     await assert.rejects(shared.remembered, /disk is full/);
@@ -70,7 +70,7 @@ describe('what a member knows from etcd', () => {
     assert.equal(shared.trusted?.counter, 6);
   });
 
-  it('a claim prevents other promotions for 2 s. After each failed claim, this time doubles, up to 30 s', () => {
+  it('a claim blocks other promotions for 2 s, and twice as long after each failed claim (at most 30 s)', () => {
     let highest = 3;
     const claim = (): void => {
       highest += 1;

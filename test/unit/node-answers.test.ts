@@ -12,7 +12,7 @@ import { healthyTopology, member, viewOf } from '../fakes/manager.js';
 
 const MEGABYTE = 1_048_576;
 
-/** What pg01 knows in a healthy cluster. The route, which is the published address of the primary, leads to pg01. */
+/** What pg01 knows in a healthy cluster. The route, which is the published address of the primary, points to pg01. */
 class Knowledge {
   news: RoleNews = { kind: 'answered', inRecovery: false, at: monotonic() };
   replicaNews: ReplicaNews = { kind: 'unknown', why: 'PostgreSQL was not a standby at the last check' };
@@ -36,7 +36,7 @@ class Knowledge {
     });
   }
 
-  /** Makes this node the standby with this name and lag. */
+  /** Makes this node a standby with the given name and lag. */
   become(name: string, lag: number | undefined = 0): void {
     this.localName = name;
     this.news = { kind: 'answered', inRecovery: true, at: monotonic() };
@@ -69,13 +69,13 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().sync(MEGABYTE), /not in recovery/);
   });
 
-  it('a running old primary fails the primary check if the route leads to another node', () => {
+  it('a running old primary fails the primary check if the route points to another node', () => {
     known.published = leadsTo('10.77.0.12');
-    isNo(known.answers().primary(), /leads to 10\.77\.0\.12, not to 10\.77\.0\.11/);
-    isNo(known.answers().readOnly(MEGABYTE), /leads to 10\.77\.0\.12.*not a usable replica/);
+    isNo(known.answers().primary(), /points to 10\.77\.0\.12, not to 10\.77\.0\.11/);
+    isNo(known.answers().readOnly(MEGABYTE), /points to 10\.77\.0\.12.*not a usable replica/);
   });
 
-  it('an old primary cut off from etcd fails /primary if the cluster manager shows another primary', () => {
+  it('/primary fails if the cluster manager shows another primary, even if a stale route still points here', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     isNo(known.answers().primary(), /cluster manager's primary is pg02/);
     known.look = { ...healthyTopology(), primary: { kind: 'several', names: ['pg01', 'pg02'] } };
@@ -101,7 +101,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().primary(), /no quorum/);
   });
 
-  it('answers of PostgreSQL and the cluster manager do not count if they are older than 2 s', () => {
+  it('the checks fail if the last answer from PostgreSQL or the cluster manager is more than 2 s old', () => {
     known.lookAge = 2_001;
     isNo(known.answers().primary(), /cluster manager did not answer in the last 2s/);
     known.lookAge = 1_900;
@@ -110,7 +110,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().primary(), /PostgreSQL last answered [\d.]+s ago/);
     known.become('pg02');
     known.replicaNews = { kind: 'known', replication: { receiving: true, lag: 0 }, at: monotonic() - 3_000 };
-    isNo(known.answers().replica(MEGABYTE), /last reported [\d.]+s ago whether it receives WAL/);
+    isNo(known.answers().replica(MEGABYTE), /last reported its replication state [\d.]+s ago/);
   });
 
   it('the checks fail if PostgreSQL does not answer, or if no route is known', () => {
@@ -128,7 +128,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().ready(), /etcd has not sent/);
   });
 
-  it('a standby passes /replica while it receives WAL and its lag is within the limit', () => {
+  it('/replica succeeds on a standby if it receives WAL and its lag is within the limit', () => {
     known.become('pg03', 2 * MEGABYTE);
     isYes(known.answers().replica(2 * MEGABYTE), /2097152 bytes behind/);
     isNo(known.answers().replica(MEGABYTE), /2097152 bytes behind, more than 1MB/);
@@ -137,7 +137,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().readOnly(MEGABYTE), /^not the primary \(.*not a usable replica \(/);
   });
 
-  it('a standby fails /replica if it receives no WAL, or if its lag is not known', () => {
+  it('/replica fails on a standby if it receives no WAL, or if its lag is not known', () => {
     known.become('pg02');
     known.replicaNews = { kind: 'known', replication: { receiving: false, lag: 0 }, at: monotonic() };
     isNo(known.answers().replica(MEGABYTE), /receives no WAL/);

@@ -193,7 +193,7 @@ describe('supervise as the server of the failover API', () => {
     });
   }
 
-  it('logs why a health check fails, and repeats the same reason only after a successful health check', async () => {
+  it('logs a health check failure once, and again if it recurs after a recovery', async () => {
     const unhealthy = async (): Promise<unknown[]> => {
       await node.healthCheck(never);
       return log.of(events.unhealthy).map(({ part, error }) => [part, error]);
@@ -213,7 +213,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal((await unhealthy()).length, 3);
   });
 
-  // pgcm's predecessor, pgsql-cluster-manager, sends no switchover id.
+  // pgsql-cluster-manager, pgcm's predecessor, needs an exception because it never sends a switchover id.
   it('refuses a pause or move without a switchover id, unless pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
@@ -251,8 +251,8 @@ describe('supervise as the server of the failover API', () => {
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
     assert.deepEqual(prepared, []);
     check.owner = mandate;
-    // supervise must remember the switchover before the move, because the old primary may stop even if the request for
-    // the move ends with an error.
+    // supervise must remember the switchover before the move, because the old primary may stop even if the move request
+    // fails.
     manager.switchover = () => {
       assert.deepEqual(prepared, [mandate]);
       return Promise.resolve();
@@ -261,10 +261,10 @@ describe('supervise as the server of the failover API', () => {
     manager.local = 'pg03';
     await node.migrate(undefined, mandate, never);
     assert.deepEqual(prepared, [mandate], 'a node that is not the primary must not remember the switchover');
-    assert.equal(demotions, 1, 'only the node of the primary must expect a demotion');
+    assert.equal(demotions, 1, 'only the primary should expect a demotion');
   });
 
-  it('reads the lock again if the first read began more than a second before the move', async () => {
+  it('rechecks the lock before moving the primary if the last check is over a second old', async () => {
     check.slow = 1_050;
     check.meanwhile = () => (check.owner = { ...mandate, switchover: 'another' });
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
@@ -281,7 +281,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(manager.moved, ['pg02', 'pg02']);
   });
 
-  it('does not move the primary to a standby that PostgreSQL does not show as streaming and synchronous', async () => {
+  it('moves the primary only to a standby that PostgreSQL shows as streaming and synchronous', async () => {
     for (const senders of [
       [],
       [sender('pg02', { state: 'catchup' })],
@@ -297,7 +297,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(manager.moved, ['pg02']);
   });
 
-  it('on the primary, uses a recent answer of the cluster manager; on other nodes, asks for a new answer', async () => {
+  it('migrate: uses the cached topology on the primary, but queries the cluster manager on other nodes', async () => {
     recent = healthyTopology();
     await node.migrate(undefined, mandate, never);
     assert.equal(manager.looks, 0);
@@ -306,7 +306,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(manager.looks, 1);
   });
 
-  it('asks the cluster manager again before it refuses a move, because the cached answer may be outdated', async () => {
+  it('asks the cluster manager again before it refuses a move, because the cached topology may be outdated', async () => {
     const before = healthyTopology();
     const pg03 = [sender('pg03')];
     postgres.found = { ...postgres.found, senders: pg03 };
@@ -321,7 +321,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(manager.moved, ['pg03', 'pg03']);
   });
 
-  it('does not move the primary without quorum, without a synchronous standby, or if there is not exactly one primary', async () => {
+  it('requires quorum, a synchronous standby and exactly one primary for a switchover', async () => {
     const healthy = healthyTopology();
     for (const [topology, code] of [
       [{ ...healthy, quorum: false }, 'no-quorum'],
@@ -335,7 +335,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(manager.moved, []);
   });
 
-  it('if a proxy runs on this node, leaves pause and resume to that proxy', async () => {
+  it('delegates pausing and resuming to the local proxy if one is running', async () => {
     await node.pause(order, mandate, never);
     await node.resume(undefined, 100, mandate, never);
     assert.deepEqual(
@@ -348,7 +348,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(kept, []);
   });
 
-  it('pauses PgBouncer directly if no proxy runs, and can end this pause after a proxy was started', async () => {
+  it('pauses PgBouncer directly if no proxy runs, and resumes it even if a proxy has started since', async () => {
     proxyRuns = false;
     await node.pause(order, mandate, never);
     keeper.paused = true;
@@ -378,7 +378,7 @@ describe('supervise as the server of the failover API', () => {
     assert.match(less.problems.join(), /crm_mon: killed/);
   });
 
-  it('answers all callers that arrive during an inspection with one new inspection', async () => {
+  it('batches all inspect() calls that arrive during an inspection into one follow-up inspection', async () => {
     const { inspect } = postgres;
     let [asked, atOnce, most] = [0, 0, 0];
     postgres.inspect = async () => {
@@ -402,7 +402,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(asked, 3);
   });
 
-  it('ends an inspection in time even if the cluster manager does not answer', async () => {
+  it('returns from inspect() at the deadline even if the cluster manager does not answer', async () => {
     manager.inspect = () => new Promise(() => undefined);
     const { manager: found, problems, node: name } = await node.inspect(AbortSignal.timeout(50));
     assert.equal(found, undefined);
@@ -410,7 +410,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('on a standby, treats probe() (do you accept writes?) as a sign that a promotion is coming', async () => {
+  it('probe: a standby that is asked whether it accepts writes expects to be promoted soon', async () => {
     await node.probe(0, never);
     assert.equal(expected, 0);
     postgres.found = { ...postgres.found, inRecovery: true };
@@ -419,7 +419,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(waited, 0);
   });
 
-  it('waits for the promotion if the caller sets a wait time, and returns the state after the promotion', async () => {
+  it('probe: if the caller passes a wait time, a standby answers after its promotion', async () => {
     postgres.found = { ...postgres.found, inRecovery: true };
     assert.equal((await node.probe(700, never)).timeline, 9);
     assert.equal(waited, 700);

@@ -13,7 +13,7 @@ import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
 
 /** The old primary pg01 is down, and pg02 is the new primary. */
-describe('the rejoin of an old primary as a standby after `pgcm failover` has died', () => {
+describe('automatic rejoin of the old primary after `pgcm failover` has died', () => {
   let owner: FoundLock | undefined;
   let history: FakeHistory;
   let state: 'primary' | 'standby' | 'down';
@@ -74,7 +74,7 @@ describe('the rejoin of an old primary as a standby after `pgcm failover` has di
 
   const nothingHappens = (): Promise<void> => stays(() => rejoined.length === 0, 100);
 
-  it('happens once, after the failover lock is free. Then the old primary follows the current primary', async () => {
+  it('waits until the failover lock is free, and then runs exactly once', async () => {
     owner = held('dead');
     orphan.serves({ switchover: 'dead' });
     await nothingHappens();
@@ -106,7 +106,7 @@ describe('the rejoin of an old primary as a standby after `pgcm failover` has di
     await nothingHappens();
   });
 
-  it('happens if the switchover began no rejoin, or if its rejoin failed', async () => {
+  it('happens if the rejoin step of the switchover failed or never started', async () => {
     history.reports = [reportOf('failed', { steps: [{ name: 'rejoin', ms: 1, error: 'lock-lost' }] })];
     orphan.serves({ switchover: 'failed' });
     await eventually(() => rejoined.length === 1);

@@ -43,7 +43,7 @@ interface Case {
 const cases: readonly Case[] = [
   { what: 'the switchover succeeded', result: {}, move: moves.done, status: 0, says: /primary is pg02/ },
   {
-    what: 'the switchover succeeded, although a signal interrupted it',
+    what: 'pgcm received a signal, but the switchover still succeeded',
     result: {},
     move: moves.done,
     interrupted: true,
@@ -79,7 +79,7 @@ const cases: readonly Case[] = [
     says: /no client was paused/,
   },
   {
-    what: 'the pause was refused before a client was paused',
+    what: 'the pause request was refused before any client had to wait',
     result: { failure: failure('pause', 'refused') },
     move: moves.no,
     status: 4,
@@ -116,7 +116,7 @@ const cases: readonly Case[] = [
     paused: true,
     writable: 'pg01',
     status: 5,
-    says: /not seen the end of the move: .*pg01 accepts writes now/,
+    says: /did not see the move finish: .*pg01 accepts writes now/,
   },
   {
     what: 'the move did not complete in time, and no node is known to accept writes',
@@ -124,7 +124,7 @@ const cases: readonly Case[] = [
     move: moves.half,
     paused: true,
     status: 5,
-    says: /does not know to which node it can send clients/,
+    says: /does not know which node to send clients to/,
   },
 ];
 

@@ -57,14 +57,14 @@ timeout = "3s"
     assert.match(text, /^# Configuration files of other programs/m);
   });
 
-  it('appears as a valid example in the text of show-config if the configuration has no [[output]]', async () => {
+  it('if none is configured, show-config prints a valid example', async () => {
     const text = showConfig(await load());
     const example = text.slice(text.indexOf('# [[output]]')).replaceAll(/^# /gm, '');
     assert.deepEqual(Object.keys((parse(example)['output'] as object[])[0] ?? {}).length, 8);
     assert.deepEqual(await problemsOf({ toml: example }), []);
   });
 
-  it('is refused with a message that names the output and all its mistakes', async () => {
+  it('is rejected if it is invalid, and the error names the block and lists every mistake', async () => {
     assert.match(await wrong('chek = []'), /an \[\[output\]\] block has no key "chek", did you mean check\?/);
     assert.match(await wrong('mode = 640'), /mode: write the number between quotes/);
     assert.match(await wrong('mode = "0999"'), /mode: "0999" is not three octal digits/);

@@ -81,7 +81,7 @@ describe('an output of the proxy', () => {
     await stays(() => output.attempts === 2, 30);
   });
 
-  it('tries again after an error, logs the problem once, and logs the end of the problem', async () => {
+  it('retries after an error, and logs the error and the recovery once each', async () => {
     output.failure = new PgcmError('refused', 'the check refuses it');
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => output.attempts > 4);
@@ -93,7 +93,7 @@ describe('an output of the proxy', () => {
     assert.deepEqual(output.applied, [FIRST]);
   });
 
-  it('when there is a newer route, aborts a command that hangs', async () => {
+  it('aborts a hung command when a newer route arrives', async () => {
     output.hangs = true;
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => output.attempts === 1);
@@ -105,7 +105,7 @@ describe('an output of the proxy', () => {
     assert.equal(log.of(events.outputError).length, 0);
   });
 
-  it('logs that it keeps using the previous template, because the new template is invalid', async () => {
+  it('logs an error when an invalid new template forces it to keep the previous one', async () => {
     output.staleTemplate = 'template:1:1: why';
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => log.of(events.templateError).length === 1);

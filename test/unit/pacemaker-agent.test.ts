@@ -16,10 +16,10 @@ function mon(agent = 'ocf:heartbeat:pgsql'): CrmMon {
 }
 
 /**
- * The lock file is PGSQL.lock. As long as this file exists, ocf:heartbeat:pgsql does not start an old primary. In a
- * rejoin, pgcm lets Pacemaker start the old primary again, as a standby.
+ * ocf:heartbeat:pgsql refuses to start a former primary while the lock file PGSQL.lock exists. In a "rejoin", pgcm
+ * removes this file so that Pacemaker can start the former primary as a standby.
  */
-describe('the resource agent of PostgreSQL on its node', () => {
+describe('the PostgreSQL resource agent on the local node', () => {
   let folder: string;
   let parameters: Record<string, string>;
   let commands: string[];
@@ -52,7 +52,7 @@ describe('the resource agent of PostgreSQL on its node', () => {
 
   const cleanup = 'crm_resource --cleanup --resource msPostgresql --node pg01';
 
-  it('a rejoin removes the lock file, and clears the failures of PostgreSQL in Pacemaker. A second rejoin does no harm', async () => {
+  it('a rejoin removes the lock file, clears the Pacemaker fail count, and is idempotent', async () => {
     const file = join(folder, 'PGSQL.lock');
     writeFileSync(file, '');
     assert.equal(await agent.keepsDown(mon(), never), true);
@@ -63,7 +63,7 @@ describe('the resource agent of PostgreSQL on its node', () => {
     assert.deepEqual(commands, [cleanup, cleanup]);
   });
 
-  it('a lock file that cannot be removed is reported with the command to run next, and Pacemaker is not changed', async () => {
+  it('if a rejoin cannot remove the lock file, it suggests an rm command and leaves Pacemaker alone', async () => {
     parameters['tmpdir'] = join(folder, 'a-file');
     writeFileSync(join(folder, 'a-file'), '');
     await assert.rejects(
@@ -86,7 +86,7 @@ describe('the resource agent of PostgreSQL on its node', () => {
     await assert.rejects(agent.lockFile(mon(), never), (e) => hasCode(e, 'invalid-answer'));
   });
 
-  it('an agent other than ocf:heartbeat:pgsql has no lock file, so a rejoin only clears the failures', async () => {
+  it('an agent other than ocf:heartbeat:pgsql has no lock file, so a rejoin only clears the fail count', async () => {
     const other = mon('ocf:pgcm:postgresql');
     assert.equal(await agent.keepsDown(other, never), false);
     assert.deepEqual(await agent.commands(other, 'pg01', never), [cleanup]);

@@ -14,7 +14,7 @@ const second = '3e0ab1de-7d4c-4e4f-8e0b-000000000002';
 /** Output of Pacemaker 2.1.5 with a ban, two preferences, an expired preference, and a constraint of pgcm. */
 const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-constraints.xml'), 'utf8');
 
-/** A fake of the constraints in Pacemaker's configuration (CIB), as cibadmin shows and changes them. */
+/** Simulates how cibadmin reads and changes the constraints in Pacemaker's configuration (CIB). */
 class FakeCib implements MoveTools {
   readonly elements = new Map<string, string>();
   /** The number of reads that still show a deleted constraint. */
@@ -52,7 +52,7 @@ function idOf(xml: string): string {
 }
 
 describe('the code that asks Pacemaker to move the primary', () => {
-  it('adds a constraint that names the switchover and expires', async () => {
+  it('adds a constraint with the id of the switchover and an expiry date', async () => {
     const cib = new FakeCib();
     const before = Date.now();
     await new Moves(cib, 'msPostgresql').ask('pg02', first, never);
@@ -98,7 +98,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     assert.deepEqual(
       await moves.cancel(undefined, never),
       [second],
-      'cancel without an id must also remove an expired constraint',
+      'cancel(undefined) must also remove an expired constraint',
     );
     assert.deepEqual([...cib.elements.keys()], ofOperators);
   });

@@ -12,7 +12,7 @@ import { packageFile } from '../../src/util/package-root.js';
 
 const never = new AbortController().signal;
 
-/** Reads an output of Pacemaker 2.1.5 for a cluster of three nodes with ocf:heartbeat:pgsql. */
+/** Reads a fixture: Pacemaker 2.1.5 output for a three-node cluster that uses ocf:heartbeat:pgsql. */
 const fixture = (...path: string[]): string => readFileSync(packageFile('test', 'fixtures', ...path), 'utf8');
 const healthy = fixture('crm_mon', 'healthy.xml');
 const operators = fixture('cib', 'operator-constraints.xml');
@@ -94,7 +94,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.match(found.wayOut, /stonith_admin --confirm pg03/);
   });
 
-  it('a failed action is reported with the message of Pacemaker, and with PGSQL.lock if the agent uses it', () => {
+  it('a failed action is reported, and the advice mentions PGSQL.lock if the agent uses this file', () => {
     const found = only({ mon: fixture('crm_mon', 'moved.xml') });
     assert.equal(found.kind, 'failed-action');
     assert.equal(found.text, 'monitor of pgsql failed on pg03 at 2026-11-21 13:05:54Z: not running');
@@ -139,7 +139,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.match(only({ mon: joining }).text, /pg01 is joining/);
   });
 
-  it('bans and preferences of an administrator are reported, unless they have expired', () => {
+  it('bans and location preferences set by an administrator are reported, unless they have expired', () => {
     assert.deepEqual(
       obstacles({ constraints: operators }).map(({ kind, text }) => [kind, text]),
       [
@@ -156,8 +156,8 @@ describe('obstacles to a switchover in Pacemaker', () => {
   });
 
   it('only constraints that may prevent a move of the primary are reported', () => {
-    // None of these pins the primary: a has a finite score, b and e are for other resources, c names no role, and d
-    // only keeps PostgreSQL off a quorum-only node.
+    // None of these pins the primary: "a" has a finite score, "b" and "e" are for other resources, "c" names no role,
+    // and "d" only keeps PostgreSQL off a quorum-only node.
     const harmless = [
       'id="a" rsc="msPostgresql" role="Promoted" node="pg01" score="100"',
       'id="b" rsc="other" role="Promoted" node="pg01" score="INFINITY"',
@@ -188,7 +188,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       );
   });
 
-  it('a constraint is reported if its id begins with pgcm-move-, but the rest is not a valid switchover id', () => {
+  it('a pgcm-move-* constraint with an invalid switchover id is reported like any other preference', () => {
     const one = 'id="pgcm-move-ä" rsc="msPostgresql" role="Promoted" node="pg01" score="INFINITY"';
     assert.equal(only({ constraints: location(one) }).kind, 'preference');
   });
@@ -210,14 +210,14 @@ describe("the state of Pacemaker's controller", () => {
     };
   };
 
-  it('is read until the controller is idle or the time is over', async () => {
+  it('is polled until the controller is idle or the timeout expires', async () => {
     const short = answers('S_POLICY_ENGINE', 'S_TRANSITION_ENGINE', 'S_IDLE');
     assert.equal(await settledState(short, 'pg02', 5_000, never), 'S_IDLE');
     assert.deepEqual(short.asked[0], ['crmadmin', '--output-as=xml', '--status', 'pg02']);
     assert.equal(await settledState(answers('S_ELECTION'), 'pg02', 200, never), 'S_ELECTION');
   });
 
-  it('is read only until the time is over, even if each read is slow', async () => {
+  it('is not polled beyond the timeout, even if crmadmin is slow', async () => {
     const busy = answers('S_TRANSITION_ENGINE');
     const slow = { get: (...call: Parameters<typeof busy.get>) => sleep(150).then(() => busy.get(...call)) };
     assert.equal(await settledState(slow, 'pg02', 300, never), 'S_TRANSITION_ENGINE');

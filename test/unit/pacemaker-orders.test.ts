@@ -78,7 +78,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('if pgcm exits during an action, it sends no error, because Pacemaker would count a failure', async () => {
+  it('if pgcm exits during an action, it does not answer, because Pacemaker would count an error as a resource failure', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);
@@ -110,7 +110,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
   });
 
-  it('with rebuild=no, a new copy replaces half-rewound data, but not intact data', async () => {
+  it('with rebuild=no, pgcm rebuilds a half-rewound data directory, but not an intact one', async () => {
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },

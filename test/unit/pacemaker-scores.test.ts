@@ -45,7 +45,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score({}, { record: undefined }), '-INFINITY');
   });
 
-  it('a primary that dies loses its score at once. In a switchover, the score of the old primary stays', () => {
+  it('a primary loses its score at once if it crashes, but keeps it if it is stopped for a switchover', () => {
     const died = { member: 'pg01', hasSuccessor: true };
     assert.equal(score({ state: 'stopped' }, died), '-INFINITY');
     assert.equal(score({ state: 'stopped' }, { ...died, comesBack: true }), undefined);
@@ -86,14 +86,14 @@ describe('the initial record, which a new cluster writes to etcd', () => {
     assert.match(why ?? '', /different clusters: pg01 7, pg02 8/);
   });
 
-  it('is not written if cluster-members lacks a member, because this member can have the newest commits', async () => {
+  it('is not written if cluster-members is incomplete, because an unlisted member might have newer commits', async () => {
     const { why, entitled } = await create({ pg02: {}, pg03: {} }, 'pg02', 3);
     assert.deepEqual(entitled, []);
-    assert.match(why ?? '', /cluster-members of pgcm on pg02 has 2 members.* clone-max of the resource is 3/);
+    assert.match(why ?? '', /cluster-members on pg02 lists 2 members.* clone-max of the resource is 3/);
   });
 });
 
-it('the resource parameters are parsed from a request of the resource agent, even if a value contains =', () => {
+it('the resource parameters are parsed from a request of the resource agent, even if a value contains "="', () => {
   const lines = ['OCF_RESOURCE_INSTANCE=pgsql:0', 'OCF_RESKEY_conninfo_opt=sslmode=require a=b'];
   const meta = [
     'OCF_RESKEY_CRM_meta_on_node=pg01',

@@ -95,7 +95,7 @@ describe('every option has an effect', () => {
   });
 
   for (const { name, command, manager = '', without } of commands) {
-    it(`${name}${manager && ` with ${manager}`} reads every option that it has`, async () => {
+    it(`${name}${manager && ` with ${manager}`} reads all of its options`, async () => {
       const folder = mkdtempSync(join(tmpdir(), 'pgcm-parts-'));
       const template = join(folder, 'template');
       writeFileSync(template, '[databases]\napp = host={{.Host}}\n');
@@ -134,7 +134,7 @@ describe('every option has an effect', () => {
       });
       const unread = (): readonly string[] => declared.filter((option) => !read.has(option));
       await eventually(() => unread().length === 0).catch(() => undefined);
-      life.abort(new PgcmError('aborted', 'enough was seen'));
+      life.abort(new PgcmError('aborted', 'the test is over'));
       await running;
       rmSync(folder, { recursive: true });
       assert.deepEqual(unread(), []);

@@ -116,7 +116,7 @@ describe('Patroni', () => {
 
   describe('bad answers', () => {
     const cases: readonly (readonly [what: string, answer: FakePatroni['answer'], error: RegExp])[] = [
-      ['a page that is no JSON', () => [200, '<html>hello</html>'], /did not answer with .* is not JSON/],
+      ['a page that is not JSON', () => [200, '<html>hello</html>'], /did not answer with .* is not JSON/],
       [
         'an answer without a list of members',
         () => [200, '{}'],
@@ -149,7 +149,7 @@ describe('Patroni', () => {
       await manager.look(never);
     });
 
-    it('sends only one request for two simultaneous calls, and the request tells the leader to begin at once', async () => {
+    it('two concurrent calls send the leader a single request for an immediate switchover', async () => {
       const before = Date.now();
       await Promise.all([manager.switchover('pg02', id, never), manager.switchover('pg02', id, never)]);
       const [request, ...others] = fake.changes;
@@ -164,7 +164,7 @@ describe('Patroni', () => {
     });
 
     for (const clock of [-5_000, 5_000]) {
-      it(`chooses the start time by the clock of the leader, which differs from the clock of this host by ${clock} ms`, async () => {
+      it(`schedules the start by the leader's clock (clock skew: ${clock} ms)`, async () => {
         fake.clock = clock;
         await manager.switchover('pg02', id, never);
         const [{ body } = { body: {} }] = fake.changes;
@@ -199,13 +199,13 @@ describe('Patroni', () => {
       [503, 'failed to write failover key into DCS', 'in-doubt', /not known whether/],
     ];
     for (const [status, text, code, error] of refusals) {
-      it(`ends with the error "${code}" if Patroni answers with ${status} ${text}`, async () => {
+      it(`fails with the error "${code}" if Patroni answers with ${status} ${text}`, async () => {
         fake.answer = (_member, method) => (method === 'POST' ? [status, text] : undefined);
         await assert.rejects(manager.switchover('pg02', id, never), isCode(code, error));
       });
     }
 
-    it('if Patroni drops the request, ends with an error that says on which host to read the log of Patroni', async () => {
+    it('fails if Patroni drops the request, and says which Patroni log to read', async () => {
       fake.onSwitchover = () => undefined;
       await assert.rejects(
         manager.switchover('pg02', id, never),
@@ -215,7 +215,7 @@ describe('Patroni', () => {
     });
 
     describe('while Patroni runs its checkpoint and the old primary still accepts writes', () => {
-      /** Ends the checkpoint. Undefined before Patroni has begun the switchover. */
+      /** Completes the checkpoint. This variable is set when Patroni begins the switchover. */
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
@@ -262,7 +262,7 @@ describe('Patroni', () => {
         await assert.rejects(other.cancelSwitchover(id, limit));
       });
 
-      it('another supervise that is asked for the same switchover waits, and sends no second request', async () => {
+      it('a second `pgcm supervise` waits for the running switchover instead of requesting it again', async () => {
         const looks = (): number => fake.reads.get('pg01 /cluster') ?? 0;
         const before = looks();
         const moving = other.switchover('pg02', id, never);
@@ -299,11 +299,11 @@ describe('Patroni', () => {
     const kinds = async (): Promise<readonly string[]> =>
       (await manager.inspect(never)).obstacles.map(({ kind, weight = 'forbids' }) => `${weight} ${kind}`);
 
-    it('do not exist in a healthy cluster', async () => {
+    it('a healthy cluster has no obstacles', async () => {
       assert.deepEqual(await kinds(), []);
     });
 
-    it('include what Patroni reports about the cluster and its members', async () => {
+    it('reports obstacles in the state, settings and tags of Patroni', async () => {
       fake.extra = { pause: true };
       fake.scheduled = { at: '2026-01-01T00:00:00Z', from: 'pg01', to: 'pg03' };
       fake.settings = { synchronous_mode: true, synchronous_mode_strict: true };
@@ -325,7 +325,7 @@ describe('Patroni', () => {
       [404, '', /patroni-urls/],
     ];
     for (const [status, text, wayOut] of accesses) {
-      it(`include a refused request: Patroni answers with ${status} ${text}`, async () => {
+      it(`reports an obstacle if Patroni refuses access with ${status} ${text}`, async () => {
         fake.answer = (_member, method) => (method === 'POST' ? [status, text] : undefined);
         const [found, ...others] = (await manager.inspect(never)).obstacles;
         assert.equal(found?.kind, 'no-access');

@@ -19,7 +19,7 @@ function leading(host: string): readonly BouncerDatabase[] {
   return [{ name: 'app', host, port: 5432, paused: false }];
 }
 
-test('if the primary is unknown, no database matches it, not even one that has no host (unix socket)', () => {
+test('an unknown primary address does not match a database that uses a unix socket', () => {
   const local = { name: 'local', host: undefined, port: 5432, paused: false };
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
@@ -123,7 +123,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('repeats the RESUME if PgBouncer cannot be reached when the pause expires', async () => {
+  it('retries the RESUME if PgBouncer cannot be reached when the pause expires', async () => {
     await pause(1_000, 500);
     bouncers[0].freeze();
     await eventually(() => log.of(events.pgbouncerPauseExpired).length === 1);
@@ -131,7 +131,7 @@ describe('the pause manager', () => {
     await eventually(() => paused().every((p) => !p));
   });
 
-  it('if the caller names a target (the new primary), resumes only after every PgBouncer points to it', async () => {
+  it('delays the resume until every PgBouncer points to the given new primary', async () => {
     await pause(1_000, 10_000);
     const resumed = pauses.resume(target, 10_000, never);
     for (const bouncer of bouncers) {
@@ -143,7 +143,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause while a PgBouncer still points to the old primary, and names its address', async () => {
+  it('keeps the pause while a PgBouncer still points to the old primary, and reports the old address', async () => {
     await pause(1_000, 10_000);
     await assert.rejects(
       pauses.resume(target, 50, never),
@@ -159,7 +159,8 @@ describe('the pause manager', () => {
     await pauses.resume(undefined, 1_000, never);
   });
 
-  // Otherwise, one failed login during the switchover would make PgBouncer wait 15 s before it connects again.
+  // With the default server_login_retry, one failed login during the switchover would make PgBouncer wait 15 s before
+  // it connects again.
   it('shortens server_login_retry during a pause, even after a RELOAD', async () => {
     await pause(1_000, 10_000);
     for (const bouncer of bouncers) {
@@ -202,7 +203,7 @@ describe('the pause manager', () => {
     assert.equal(
       log.of(events.pgbouncerPauseExpired).length,
       0,
-      'a pause that was never complete must not be reported as expired',
+      'the expiry must not be logged, because the PAUSE command never finished',
     );
   });
 
@@ -358,7 +359,7 @@ describe('the pause manager', () => {
     });
   }
 
-  it('logs once that another program has paused PgBouncer, and sends its own PAUSE after that pause ends', async () => {
+  it('warns once about a pause by another program, and takes over when that program resumes PgBouncer', async () => {
     scope = ['app'];
     // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
     await bouncers[0].pause('all', never);
@@ -372,10 +373,10 @@ describe('the pause manager', () => {
     await bouncers[0].resume(never);
     await eventually(() => bouncers[0].paused);
     await eventually(() => told().length === 2);
-    assert.match(String(told()[1]), /did not pause its clients/);
+    assert.match(String(told()[1]), /should have been paused but was not/);
   });
 
-  it('aborts the new PAUSE of a restarted PgBouncer when the pause ends', async () => {
+  it('when the pause ends, cancels a PAUSE command that is still pending on a restarted PgBouncer', async () => {
     scope = ['app'];
     await hold('request:a');
     bouncers[1].stop();
@@ -386,7 +387,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('pauses only the databases that lead to the primary', async () => {
+  it('pauses only the databases that point to the primary', async () => {
     scope = ['app'];
     await hold('request:a');
     assert.equal(bouncers[0].count('PAUSE app'), 1);
@@ -474,7 +475,7 @@ describe('the pause manager', () => {
       await stays(() => bouncers.every((bouncer, at) => bouncer.count('RESUME') === resumes[at]), 100);
     });
 
-    it('ends on the running PgBouncer at its expiry, although the other PgBouncer is down', async () => {
+    it('expires on the running PgBouncer even if the other PgBouncer is down', async () => {
       await holdNow(300);
       bouncers[1].stop();
       await eventually(() => !bouncers[0].paused);
@@ -502,7 +503,7 @@ describe('the pause manager', () => {
     });
   });
 
-  it('does not pause a resumed PgBouncer again while another PgBouncer cannot be resumed yet', async () => {
+  it('leaves one PgBouncer resumed even if RESUME fails on the other', async () => {
     await pause(1_000, 'never');
     bouncers[1].stop();
     await assert.rejects(pauses.resume(undefined, 1_000, never), (error) => hasCode(error, 'unavailable'));

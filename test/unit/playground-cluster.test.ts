@@ -44,7 +44,7 @@ test('with Patroni, only the synchronous standby may be promoted', () => {
   });
 });
 
-test('with Patroni and asynchronous replication, every standby that runs may be promoted', () => {
+test('with Patroni and asynchronous replication, every running standby may be promoted', () => {
   const members = [
     member('pg01', 'replica', 'starting'),
     member('pg02', 'leader', 'running'),
@@ -61,7 +61,7 @@ test('if Patroni does not answer or cannot reach etcd, neither the primary nor t
   }
 });
 
-test('if pgcm runs PostgreSQL, a member is primary only if etcd names it and it reports that role', () => {
+test('in a native cluster, a member counts as primary only if the entitlement record and the member agree', () => {
   const response = (...values: readonly object[]): object => ({
     response_range: {
       kvs: values.map((one) => ({ value: Buffer.from(JSON.stringify(one)).toString('base64') })),

@@ -55,7 +55,7 @@ class FakePostgres implements Pick<
 const standby = (timeline: number): Probe => ({ inRecovery: true, timeline, takesWrites: false });
 const primary = (timeline: number): Probe => ({ inRecovery: false, timeline, takesWrites: true });
 
-describe('the monitor of PostgreSQL', () => {
+describe('the PostgreSQL monitor', () => {
   let postgres: FakePostgres;
   let log: FakeLog;
   let watch: PostgresMonitor;
@@ -123,7 +123,7 @@ describe('the monitor of PostgreSQL', () => {
     );
   });
 
-  it('does not mistake a running or restarted primary for a promotion', async () => {
+  it('reports no promotion for a primary that was already running or has only restarted', async () => {
     await becomes(primary(2));
     assert.equal(watch.promotedSince !== undefined, false);
     await becomes('down');
@@ -131,7 +131,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, false);
   });
 
-  it('a promotion counts only when PostgreSQL accepts writes', async () => {
+  it('reports a promotion only once PostgreSQL accepts writes', async () => {
     await becomes(standby(1));
     await becomes({ inRecovery: false, timeline: 2, takesWrites: false });
     assert.equal(watch.promotedSince !== undefined, false);
@@ -139,7 +139,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, true);
   });
 
-  it('a promotion no longer counts after PostgreSQL has stopped or has become a standby', async () => {
+  it('forgets a promotion when PostgreSQL stops or becomes a standby', async () => {
     await becomes(standby(1));
     await becomes(primary(2));
     await becomes('down');
@@ -166,7 +166,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(watch.promotedSince !== undefined, true);
   });
 
-  it('notices a promotion that follows a call of settle(), because settle() affects only earlier promotions', async () => {
+  it('still notices a promotion that happens after settle() was called', async () => {
     await becomes(standby(1));
     watch.settle();
     await becomes(primary(2));
@@ -186,7 +186,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(losses, 2);
   });
 
-  it('checks at once on request', async () => {
+  it('checks PostgreSQL immediately when now() is called', async () => {
     await becomes(primary(2));
     const { asked } = postgres;
     postgres.now = 'down';
@@ -195,7 +195,7 @@ describe('the monitor of PostgreSQL', () => {
     assert.ok(postgres.asked > asked);
   });
 
-  it('a wait for a promotion ends with a new promotion, a timeout or an abort', async () => {
+  it('promoted() returns on a new promotion, a timeout or an abort', async () => {
     await becomes(primary(1));
     assert.equal(await watch.promoted(20, stop.signal), 'timed-out');
     await becomes(standby(1));
@@ -209,14 +209,14 @@ describe('the monitor of PostgreSQL', () => {
     assert.equal(await interrupted, 'aborted');
   });
 
-  it('while the role of PostgreSQL does not change, asks only whether PostgreSQL is in recovery', async () => {
+  it('checks only the recovery status as long as the role stays the same', async () => {
     await becomes(standby(1));
     const { probed } = postgres;
     await becomes(standby(1));
     assert.equal(postgres.probed, probed);
   });
 
-  it('checks often while a promotion is expected. After each answer, waits twice as long as the answer took', async () => {
+  it('sleeps twice as long as the last check took, even while a promotion is expected', async () => {
     const took = 30;
     const began: number[] = [];
     stop.abort();
@@ -235,8 +235,8 @@ describe('the monitor of PostgreSQL', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // The tolerance is 4 ms. The answer may come 1 ms early, which shortens the wait by 2 ms. The timer of the wait may
-    // also fire 1 ms early.
+    // The tolerance is 4 ms. The answer may come 1 ms early, which shortens the sleep by 2 ms. The sleep timer may also
+    // fire 1 ms early.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,

@@ -16,14 +16,14 @@ function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
 }
 
 describe('the wait for the new primary', () => {
-  it('ends without another query if the target accepted writes just before etcd got its address', async () => {
+  it('skips the final probe if the target was writable just before its address was published', async () => {
     const cluster = new FakeCluster();
     publishedLate(cluster, () => cluster.faults.set('probe pg02', hang));
     const { status, message } = await run(cluster);
     assert.equal(status, 0, message);
   });
 
-  it('does not wait for an earlier request to the target that is never answered', async () => {
+  it('is not delayed by an earlier probe that hangs', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('probe pg02', hang);
     publishedLate(cluster, () => cluster.faults.delete('probe pg02'));
@@ -36,7 +36,7 @@ describe('the wait for the new primary', () => {
     );
   });
 
-  it('continues while the target still writes on the old timeline', async () => {
+  it('does not end until the target is on a new timeline', async () => {
     const cluster = new FakeCluster();
     let isNew = false;
     const resumedEarly: boolean[] = [];

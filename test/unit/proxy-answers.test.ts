@@ -58,16 +58,16 @@ describe('the health checks of a proxy', () => {
     await eventually(() => turns > 2);
   });
 
-  it('succeed when every PgBouncer leads to the published primary', async () => {
+  it('succeed when every PgBouncer points to the published primary', async () => {
     routes.put(FIRST);
-    await says(primary, true, /leads to the primary 10\.0\.0\.1 \(revision 1\)$/);
+    await says(primary, true, /points to the primary 10\.0\.0\.1 \(revision 1\)$/);
     assert.equal(answers.ready().ok, true);
     assert.deepEqual([...proxy.reloads], [['a', 1]]);
     assert.equal(proxy.writes, 1);
     await stays(() => primary().ok, 50);
   });
 
-  it('succeed during a pause, because clients would also have to wait at another proxy', async () => {
+  it('succeed while clients are paused for a switchover', async () => {
     routes.put(FIRST);
     await says(primary, true, /\(revision 1\)$/);
     reasons = ['request:S1'];
@@ -82,18 +82,22 @@ describe('the health checks of a proxy', () => {
     await says(
       primary,
       false,
-      /not every PgBouncer leads to the primary 10\.0\.0\.2 \(revision 2\) yet: .*the disk is full/,
+      /not every PgBouncer points to the primary 10\.0\.0\.2 \(revision 2\) yet: .*the disk is full/,
     );
     assert.ok(proxy.failures.of('config') > 0);
     config.failure = undefined;
-    await says(primary, true, /leads to the primary 10\.0\.0\.2/);
+    await says(primary, true, /points to the primary 10\.0\.0\.2/);
   });
 
   it('fail when PgBouncer cannot be reached', async () => {
     routes.put(FIRST);
     await says(primary, true, /\(revision 1\)$/);
     bouncer.stop();
-    await says(primary, false, /did not answer or did not lead to the primary 10\.0\.0\.1 \(revision 1\): ./);
+    await says(
+      primary,
+      false,
+      /did not answer or did not point to the primary 10\.0\.0\.1 \(revision 1\): ./,
+    );
     assert.equal(answers.ready().ok, false);
     assert.ok(proxy.failures.of('bouncer') > 0);
   });

@@ -6,8 +6,8 @@ import { Latest } from '../../src/util/latest.js';
 import { Tally } from '../../src/util/tally.js';
 
 /**
- * A hold: the proxy pauses its clients, because it finds no primary. A hold ends with a new primary (`route`), with the
- * return of the old primary (`recovered`), or after hold-timeout (`over`).
+ * During a hold, the proxy makes its clients wait because it cannot find a primary. A hold ends with a new primary
+ * (`route`), with the return of the old primary (`recovered`), or after hold-timeout (`over`).
  */
 describe('the metrics of a hold', () => {
   const state = new Latest<HoldState>({ kind: 'none' });

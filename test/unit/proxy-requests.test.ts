@@ -128,7 +128,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(await bouncer.setting('server_login_retry', stop.signal), LOGIN_RETRY_WHILE_PAUSED);
   });
 
-  it('needs no release if the request names the next route: resumes when that route is verified', async () => {
+  it('resumes without a release once the route announced in the request is verified', async () => {
     await started();
     requests.put(request({ next: first + 1n }));
     await acknowledged();
@@ -176,7 +176,7 @@ describe('a proxy during a switchover', () => {
     await eventually(() => state()?.pause.kind === 'running');
   });
 
-  it('resumes when the pause expires, and a release does not extend the pause', async () => {
+  it('resumes when the pause expires, even if a release told it to wait for a new route', async () => {
     await started();
     const begun = performance.now();
     requests.put(request({ duration: 200 }));
@@ -243,7 +243,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(
       bouncer.count('RESUME'),
       1,
-      'the only RESUME must be the one at the start, which ends the pause of a previous process',
+      'the only RESUME must be the one at startup, which ends any pause left by an earlier proxy process',
     );
     requests.put(request({ id: 'b', phase: 'abort' }));
     await eventually(() => !bouncer.paused);
@@ -267,13 +267,13 @@ describe('a proxy during a switchover', () => {
     await eventually(() => !bouncer.paused);
   });
 
-  it('ends the pause of the previous process if there is no request', async () => {
+  it('ends a pause left by an earlier proxy process if there is no pause request', async () => {
     bouncer.paused = true;
     start();
     await eventually(() => !bouncer.paused);
   });
 
-  it('ends the pause of the previous process if etcd cannot be read in time', async () => {
+  it('ends a pause left by an earlier proxy process if etcd cannot be read in time', async () => {
     bouncer.paused = true;
     requests.follow = (_on, signal) =>
       new Promise((resolve) => signal.addEventListener('abort', () => resolve()));
@@ -287,7 +287,7 @@ describe('a proxy during a switchover', () => {
     );
   });
 
-  it('pauses a PgBouncer again after it has restarted during the pause', async () => {
+  it('pauses PgBouncer again if PgBouncer restarts during the pause', async () => {
     await started();
     requests.put(request());
     await acknowledged();
@@ -311,7 +311,7 @@ describe('a proxy during a switchover', () => {
     await stays(() => written.length === after, 100);
   });
 
-  it('answers on its control socket, and can pause for the API and for a switchover at the same time', async () => {
+  it('keeps a pause requested through its control socket when a concurrent switchover is aborted', async () => {
     await started();
     const health = await daemon.control.healthCheck(stop.signal);
     assert.deepEqual([health.healthy, health.node], [true, 'app01']);

@@ -118,7 +118,7 @@ describe('the proxy', () => {
     assert.equal(config.writes.length, 2);
   });
 
-  it('waits for a while before it applies changes of standbys, but applies a new route immediately', async () => {
+  it('delays changes to the list of standbys, but applies a new route immediately', async () => {
     routes.put(FIRST);
     start({ standbyInterval: 60_000 });
     await applied(FIRST);
@@ -129,13 +129,13 @@ describe('the proxy', () => {
     assert.equal(config.replicas, 'pg02 pg03');
   });
 
-  it('after a restart, repeats a RELOAD that failed before the restart', async () => {
+  it('retries a failed RELOAD after the proxy restarts', async () => {
     routes.put(FIRST);
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // Only the standby entries change. The proxy checks only the primary entries in SHOW DATABASES, so it cannot see
-    // from there that this RELOAD failed.
+    // Only the standby entries change. The proxy checks only the primary entries in SHOW DATABASES, so that check does
+    // not reveal the failed RELOAD.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -154,7 +154,7 @@ describe('the proxy', () => {
     assert.deepEqual(since, [1, 1]);
   });
 
-  it('keeps checking every PgBouncer, and reloads a PgBouncer that leads to a wrong address', async () => {
+  it('keeps checking every PgBouncer, and reloads one that points to the wrong address', async () => {
     routes.put(FIRST);
     start();
     await applied(FIRST);
@@ -186,7 +186,7 @@ describe('the proxy', () => {
     assert.equal(up.count('RELOAD'), 1);
   });
 
-  it('logs a lasting problem once, and logs the problem again if it returns after a success', async () => {
+  it('logs a persistent error once, and again if it recurs after a recovery', async () => {
     const [bouncer] = bouncers;
     assert.ok(bouncer);
     bouncer.stop();
@@ -238,7 +238,7 @@ describe('the proxy', () => {
     await applied(SECOND);
   });
 
-  it('applies a newer route immediately while an older route still fails', async () => {
+  it('applies a newer route immediately instead of waiting to retry the previous one', async () => {
     config.failure = new PgcmError('unavailable', 'writing the file: ENOSPC');
     routes.put(FIRST);
     // Without the newer route, the next attempt would follow after an hour.
@@ -312,7 +312,8 @@ describe('the proxy', () => {
     start();
     await applied(first);
     routes.tell({ kind: 'route', route: { address: parseAddress(second), revision: 1n }, restored: true });
-    // This route may come from the backup. So the proxy applies it only when the newest cluster state agrees.
+    // This route may come from the backup. So the proxy applies it only once the latest topology names the same
+    // primary.
     await stays(() => proxy.published?.address === first, 30);
     newest.set(next);
     await applied(second);
@@ -358,14 +359,14 @@ describe('the comparison of a PgBouncer with its config file', () => {
     named: new Set([...Object.keys(databases), 'report']),
   });
 
-  it('requires that every database in the config file leads to the host in that file. Other databases do not matter', () => {
+  it('checks the host of each database in the config file, and ignores other databases', () => {
     const shown = [database('app', FIRST), database('report', SECOND), database('local', undefined)];
     assert.equal(findMismatch(shown, leads({ app: FIRST }), FIRST), undefined);
     assert.match(
       findMismatch(shown, leads({ app: FIRST, report: FIRST }), FIRST) ?? '',
-      /report leads to 10\.0\.0\.2/,
+      /report points to 10\.0\.0\.2/,
     );
-    assert.match(findMismatch(shown, leads({ local: FIRST }), FIRST) ?? '', /local leads to a unix socket/);
+    assert.match(findMismatch(shown, leads({ local: FIRST }), FIRST) ?? '', /local points to a unix socket/);
     assert.match(findMismatch([], leads({ app: FIRST }), FIRST) ?? '', /no database app/);
   });
 
@@ -377,11 +378,11 @@ describe('the comparison of a PgBouncer with its config file', () => {
     );
     assert.match(
       findMismatch([database('x', SECOND)], leads({}, FIRST), FIRST) ?? '',
-      /x, created from the entry \*, leads to/,
+      /x, created from the entry \*, points to/,
     );
   });
 
-  it('if the entries are in an included file, requires only that one database points to the primary', () => {
+  it('requires just one database to point to the primary if the databases are defined in an %include file', () => {
     assert.equal(findMismatch([database('x', `${SECOND},${FIRST}`)], leads({}), FIRST), undefined);
     assert.match(findMismatch([database('x', SECOND)], leads({}), FIRST) ?? '', /none of its databases/);
   });

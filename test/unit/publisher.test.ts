@@ -14,8 +14,8 @@ import { eventually, stays } from '../support/eventually.js';
  * What the words in these tests mean:
  * - The route: the address of the primary, as published in etcd.
  * - A view: one answer of the cluster manager (Pacemaker, Patroni or pgcm itself), with the state of all members.
- * - The entitlement record: a key in etcd that exists only if pgcm runs PostgreSQL. It confirms a promotion by
- *   naming the new primary.
+ * - The entitlement record: a key in etcd that exists only in a native cluster or with pgcm's own resource agent. It
+ *   confirms a promotion by naming the new primary.
  */
 describe('the publisher of the route', () => {
   let manager: PolledManager;
@@ -69,7 +69,7 @@ describe('the publisher of the route', () => {
   const published = (): string | undefined =>
     routes.reading.kind === 'route' ? routes.reading.route.address : undefined;
 
-  it('publishes immediately on the node of the primary, and writes nothing more while nothing changes', async () => {
+  it('on the primary, publishes the route immediately and only once', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     const looks = manager.looks;
@@ -77,16 +77,12 @@ describe('the publisher of the route', () => {
     assert.deepEqual(routes.published, ['10.77.0.11']);
   });
 
-  it('on a node that is not the primary, publishes only after the route has been wrong for a while', async () => {
+  it('on a standby, waits a while before it corrects a wrong route', async () => {
     routes.put('10.77.0.13');
     start('pg02');
     const looks = manager.looks;
     await eventually(() => manager.looks > looks + 5);
-    assert.equal(
-      published(),
-      '10.77.0.13',
-      'a node that is not the primary must not correct the route so early',
-    );
+    assert.equal(published(), '10.77.0.13', 'a standby must not correct the route this early');
     await eventually(() => published() === '10.77.0.11');
   });
 
@@ -107,7 +103,7 @@ describe('the publisher of the route', () => {
     assert.deepEqual(routes.published, ['10.77.0.11', '10.77.0.11']);
   });
 
-  it('keeps the route and logs once if there is no quorum, a second primary, or no cluster manager answer', async () => {
+  it('logs each problem once and keeps the route (lost quorum, two primaries, cluster manager timeout)', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     manager.topology = { ...healthyTopology(), quorum: false };
@@ -132,7 +128,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.11');
   });
 
-  it('publishes a promotion on this node as soon as the old primary is demoted', async () => {
+  it('publishes this newly promoted node as soon as the old primary is demoted', async () => {
     routes.put('10.77.0.11');
     const members = [member('pg01', { role: 'unknown' }), member('pg02'), member('pg03')];
     manager.topology = { quorum: true, primary: { kind: 'none', why: 'nobody' }, members };
@@ -148,7 +144,10 @@ describe('the publisher of the route', () => {
     assert.equal(log.of(events.etcdUpdate)[0]?.['early'], true);
   });
 
-  /** pg01 was demoted, and pg02 is about to be promoted. `hold` delays all further views until `release`. */
+  /**
+   * pg01 was demoted, and pg02 is about to be promoted. After a call to hold(), requests for a view block until
+   * release() is called.
+   */
   async function expectingPromotion(): Promise<{ hold: () => void; release: () => void }> {
     routes.put('10.77.0.11');
     const members = [member('pg01', { role: 'stopped' }), member('pg02'), member('pg03')];
@@ -227,7 +226,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('after a promotion, waits for a newer view even if an old view shows this node as primary', async () => {
+  it('keeps a promotion pending if the view that shows this node as primary predates the promotion', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -251,7 +250,7 @@ describe('the publisher of the route', () => {
     await stays(() => published() === '10.77.0.11', 100);
   });
 
-  it('asks for views often while a promotion is expected, and only then', async () => {
+  it('uses fast polling only while a promotion is expected', async () => {
     pollInterval = 600_000;
     start('pg02');
     await eventually(() => manager.looks >= 1);
@@ -264,7 +263,7 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks > looks + 2, { limit: 2_000 });
   });
 
-  it('does not ask for views often if the entitlement record will show the promotion', async () => {
+  it('does not use fast polling if the entitlement record will show the promotion', async () => {
     pollInterval = 600_000;
     record.exists = true;
     start('pg02');
@@ -276,7 +275,7 @@ describe('the publisher of the route', () => {
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
-  it('does not overwrite a route on the basis of a view that is older than this route', async () => {
+  it('does not let a stale view overwrite a newer route', async () => {
     routes.put('10.77.0.11');
     // The first view is requested before pg02 is promoted and published, and arrives after that.
     const late = healthyTopology();
@@ -308,12 +307,12 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('does not let a late answer to its own etcd write hide a newer write of another process', async () => {
+  it('notices a newer write by another process, even if its own write is acknowledged late', async () => {
     const publish = routes.publish.bind(routes);
     routes.publish = async (address, expected) => {
       routes.publish = publish;
       const outcome = await publish(address, expected);
-      // Another process writes later, but the watch reports this write before the publisher gets its answer.
+      // Another process overwrites the route. The watch reports that before etcd acknowledges the publisher's write.
       routes.put('10.77.0.13');
       return outcome;
     };
@@ -338,14 +337,14 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks >= looks + 2);
   });
 
-  it('ends with an error when the watch of the route fails', async () => {
+  it('throws when the etcd watch on the route fails', async () => {
     routes.follow = () => Promise.reject(new PgcmError('internal', 'the reader failed'));
     start('pg01');
     await assert.rejects(running, /the reader failed/);
     running = Promise.resolve();
   });
 
-  it('logs no error if supervise stops while it waits for a view', async () => {
+  it('logs no error if it is stopped while waiting for a view', async () => {
     manager.see = () =>
       new Promise((_, reject) =>
         stop.signal.addEventListener('abort', () => reject(new PgcmError('aborted', 'crm_mon: interrupted'))),

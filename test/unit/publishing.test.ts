@@ -18,7 +18,7 @@ describe('what may replace a published topology', () => {
   for (const [what, view, over, why] of [
     ['any topology if none is published', next('pg01', { timeline: 1 }), undefined, undefined],
     ['the same topology again', published, published, undefined],
-    ['a later timeline of another member', next('pg02', { timeline: 4 }), published, undefined],
+    ['another primary on a later timeline', next('pg02', { timeline: 4 }), published, undefined],
     [
       'an earlier timeline',
       next('pg01', { timeline: 2 }),
@@ -38,8 +38,18 @@ describe('what may replace a published topology', () => {
       undefined,
     ],
     ['the report that the primary is lost', next('pg01', { primary: lost('pg01') }), published, undefined],
-    ['a newer cluster', next('pg02', { systemIdentifier: '1000', timeline: 1 }), published, undefined],
-    ['an older cluster', next('pg02', { systemIdentifier: '99', timeline: 9 }), published, /newer cluster/],
+    [
+      'a newer cluster (higher system identifier)',
+      next('pg02', { systemIdentifier: '1000', timeline: 1 }),
+      published,
+      undefined,
+    ],
+    [
+      'an older cluster (lower system identifier)',
+      next('pg02', { systemIdentifier: '99', timeline: 9 }),
+      published,
+      /newer cluster/,
+    ],
   ] as const) {
     it(`${why === undefined ? 'allowed' : 'refused'}: ${what}`, () => {
       const refusal = refusalToPublish(view, over);

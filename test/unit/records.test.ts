@@ -86,7 +86,7 @@ function refusal(record: JsonRecord<never>, json: unknown): string {
 
 /** A record is a JSON document that pgcm stores in etcd. */
 describe('records', () => {
-  it('have the same values after they were written and read again', () => {
+  it('survive a round trip through JSON', () => {
     assert.deepEqual(there(pauseRequest, request), request);
     assert.deepEqual(there(proxyState, proxy), proxy);
     assert.deepEqual(there(topology, view), view);
@@ -117,12 +117,12 @@ describe('records', () => {
     });
   });
 
-  it('may contain unknown fields of a newer version', () => {
+  it('may contain unknown fields from a newer pgcm version', () => {
     const json: unknown = { ...JSON.parse(pauseRequest.serialise(request)), colour: 'red' };
     assert.deepEqual(pauseRequest.parse(Buffer.from(JSON.stringify(json)), '/key'), request);
   });
 
-  it('shorten text and lists that are too long, when they are written and when they are read', () => {
+  it('truncate overlong strings and lists, both on write and on read', () => {
     const error = `line\r\n\u001b[2Jtwo\u2028 ${'x'.repeat(10_000)}`;
     const written = there(proxyState, { ...proxy, error, longestWait: -0.000_01 });
     assert.match(written.error, /^line \[2Jtwo x+\.\.\.$/);
@@ -135,7 +135,7 @@ describe('records', () => {
     assert.equal(there(switchoverReport, { ...report, steps: Array(300).fill(step) }).steps.length, 100);
   });
 
-  it('cannot be written with a value that would be refused when the record is read', () => {
+  it('are validated on write, not only on read', () => {
     assert.throws(
       () => proxyState.serialise({ ...proxy, id: '../master' }),
       (error) =>
@@ -147,14 +147,22 @@ describe('records', () => {
   for (const [what, value, why] of [
     ['not JSON', 'rubbish', /it is not JSON$/],
     ['an empty value', '', /it is not JSON$/],
-    ['another kind of JSON', [], /expected object/],
+    ['an array instead of an object', [], /expected object/],
     ['no id', { ...json, id: undefined }, /"id": .*expected string/],
     ['an id that could be a path', { ...json, id: '../x' }, /"id": /],
     ['an unknown phase', { ...json, phase: 'stop' }, /"phase": /],
-    ['a release without a revision', { ...json, release: undefined }, /"release": is required/],
-    ['a revision without a release', { ...json, phase: 'pause' }, /"release": is required/],
+    [
+      'the phase "release" without an etcd revision',
+      { ...json, release: undefined },
+      /"release": is required/,
+    ],
+    [
+      'an etcd revision in a phase other than "release"',
+      { ...json, phase: 'pause' },
+      /"release": is required/,
+    ],
     ['a revision as a number', { ...json, release: 42 }, /"release": /],
-    ['a duration that is no number', { ...json, duration_ms: 'long' }, /"duration_ms": /],
+    ['a duration that is not a number', { ...json, duration_ms: 'long' }, /"duration_ms": /],
     ['more than 4096 bytes', 'x'.repeat(5_000), /it has 5000 bytes, but only 4096 are allowed$/],
   ] as const) {
     it(`are refused with a reason: ${what}`, () => {
@@ -165,7 +173,7 @@ describe('records', () => {
     });
   }
 
-  it('are refused without printing control characters', () => {
+  it('cannot inject control characters into an error message', () => {
     const text = refusal(pauseRequest as never, {
       ...json,
       '\u001b[2J': 1,

@@ -95,7 +95,7 @@ describe('the registration of a proxy', () => {
     await eventually(() => error() === '');
   });
 
-  it('if a new route comes during a pause, publishes the route together with the end of the pause', async () => {
+  it('batches a route change during a pause with the update that reports the resume', async () => {
     await paused();
     routed(6n);
     await new Promise((resolve) => setImmediate(resolve));
@@ -110,7 +110,7 @@ describe('the registration of a proxy', () => {
     );
   });
 
-  it('if a new route comes during a pause and the pause continues, publishes the route after a short delay', async () => {
+  it('publishes a new route after a short delay if the clients stay paused', async () => {
     stop.abort();
     await running;
     await start(20);

@@ -89,7 +89,7 @@ describe('an old primary', () => {
       'rewind',
     ],
     [
-      'it has WAL far beyond the end of its timeline',
+      'it has WAL far beyond the point where the new timeline forked off',
       proven({ checkpoint: 0x1_0000_0000n }),
       /1\/0/,
       'rewind',
@@ -97,17 +97,17 @@ describe('an old primary', () => {
     [
       'its timeline is not in the history of the new primary',
       proven({ timeline: 9 }),
-      /did not lead to the primary/,
+      /is not an ancestor of the primary/,
       'copy',
     ],
     [
-      'its timeline has the number that the new primary uses now',
+      'it has the same timeline ID as the new primary',
       { control, ownHistory, primary: { ...primary, timeline: 3, history: primary.history.slice(0, 2) } },
-      /did not lead to the primary/,
+      /is not an ancestor of the primary/,
       'copy',
     ],
     [
-      'in its history, a timeline began at another position than in the history of the new primary',
+      'it disagrees with the new primary about where a timeline began',
       {
         control,
         primary,
@@ -184,15 +184,19 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('if the data has not diverged, checks the lock, starts PostgreSQL once, and waits until PostgreSQL streams', async () => {
+  it('starts PostgreSQL and waits until it streams, if the data has not diverged', async () => {
     readmitting('standby');
     setTimeout(() => (state = 'streaming'), 100);
     assert.deepEqual(await rejoin.run(order, pass, never), { kind: 'streaming', already: false });
     assert.equal(manager.rejoined, 1);
-    assert.equal(passed, 2, 'the lock must be checked at the start, and again before PostgreSQL is started');
+    assert.equal(
+      passed,
+      2,
+      'the failover lock must be checked first, and again before PostgreSQL is started',
+    );
   });
 
-  it('starts nothing without proof that the data has not diverged, and prints the commands for a repair', async () => {
+  it('prints repair commands instead of starting PostgreSQL if the data may have diverged', async () => {
     evidence = () => Promise.resolve(proven({ checkpoint: 0x6000000n }));
     const outcome = await rejoin.run(order, pass, never);
     assert.ok(outcome.kind === 'refused');
@@ -267,7 +271,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('repeats the start request to a busy cluster manager, and checks the failover lock each time', async () => {
+  it('retries the start while the cluster manager is busy, and checks the failover lock each time', async () => {
     readmitting('streaming');
     const readmit = manager.rejoin.bind(manager);
     let refusals = 2;

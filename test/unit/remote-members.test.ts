@@ -23,21 +23,21 @@ describe('two supervise processes for one Patroni cluster', () => {
     findings: readonly { readonly weight: string; readonly kind: string }[],
   ): readonly string[] => findings.map(({ weight, kind }) => `${weight} ${kind}`);
 
-  it('publish a new primary, and how long Patroni may need to replace a lost one', async () => {
+  it('publish the new primary, and the time that an automatic failover may take', async () => {
     assert.equal(site.topologies.current?.replacedWithin, 35_000);
     site.patroni.promote('pg03');
     await eventually(() => site.route === '10.77.0.13');
     assert.deepEqual([site.topologies.current.primary.name, site.topologies.current.timeline], ['pg03', 2]);
   });
 
-  it('publish that there is no primary when Patroni says so, and keep the route', async () => {
+  it('mark the primary as lost when Patroni has no leader, but leave the route unchanged', async () => {
     Object.assign(site.patroni.member('pg01'), { leads: false, state: 'stopped' });
     site.patroni.leader = undefined;
     await eventually(() => site.topologies.current?.primary.state === 'lost');
     assert.equal(site.route, '10.77.0.11');
   });
 
-  it('do not publish a frozen old primary that wakes up while the new primary is unreachable', async () => {
+  it('do not route back to an old primary that wakes from a freeze, even if the new primary is unreachable', async () => {
     site.patroni.promote('pg02');
     await eventually(() => site.route === '10.77.0.12');
     site.patroni.member('pg02').isSilent = true;
@@ -50,7 +50,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     await stays(() => site.route === '10.77.0.12', 100);
   });
 
-  it('move the primary with one request, while clients wait', async () => {
+  it('move the primary with a single request to Patroni, while clients wait', async () => {
     const { outcome, message, from, to, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
     assert.deepEqual([from?.name, to?.name, site.route], ['pg01', 'pg02', '10.77.0.12']);
@@ -72,11 +72,11 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(site.cluster.paused.size, 0);
   });
 
-  it('complete a switchover even if one of them dies in the middle', async () => {
+  it('complete a switchover even if one supervise dies halfway through', async () => {
     const [first] = site.supervises;
     site.patroni.onSwitchover = async (candidate) => {
       await first?.kill();
-      // Patroni still runs the checkpoint, and the old primary still accepts writes.
+      // Patroni is still running its pre-switchover checkpoint, and the old primary still accepts writes.
       const reads = (): number => site.patroni.reads.get('pg01 /cluster') ?? 0;
       const before = reads();
       await eventually(() => reads() > before + 4);
@@ -89,7 +89,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.ok(!site.cluster.deeds.includes('resume app01 10.77.0.11'));
   });
 
-  it('keep clients waiting when Patroni neither moves the primary nor drops the request', async () => {
+  it('keep clients waiting while the switchover request is still pending in Patroni', async () => {
     let end = (): void => undefined;
     site.patroni.onSwitchover = () => new Promise((resolve) => (end = resolve));
     const { outcome, message } = await site.failover({ moveTimeout: 300, promoteTimeout: 300 });
@@ -99,14 +99,14 @@ describe('two supervise processes for one Patroni cluster', () => {
     end();
   });
 
-  it('move the primary even if one of them has stopped, and report that this supervise is missing', async () => {
+  it('move the primary even if one supervise has stopped, and report it as unreachable', async () => {
     await site.supervises[0]?.kill();
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
     assert.deepEqual(kinds(findings), ['notice unreachable', 'notice no-role']);
   });
 
-  it('move the primary even if one of them cannot reach Patroni, and report this problem', async () => {
+  it('move the primary even if one supervise cannot reach Patroni, and report this problem', async () => {
     const [isolated] = site.supervises;
     assert.ok(isolated);
     const api = {
@@ -122,7 +122,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role']);
   });
 
-  it('refuse a switchover without --force if a standby hangs, because the old primary would wait for that standby', async () => {
+  it('require --force for a switchover if a standby hangs, because it would delay the shutdown of the old primary', async () => {
     site.patroni.member('pg03').isSilent = true;
     const refused = await site.failover({ healthCheckTimeout: 3_000 });
     assert.equal(refused.outcome, 'refused', refused.message);
@@ -130,7 +130,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal((await site.failover({ healthCheckTimeout: 3_000, force: true })).outcome, 'done');
   });
 
-  it('never choose a member with the tag nofailover', async () => {
+  it('never switch over to a member tagged nofailover', async () => {
     site.patroni.member('pg02').tags = { nofailover: true };
     assert.equal((await site.failover({ to: 'pg02' })).outcome, 'refused');
     assert.equal((await site.failover()).to?.name, 'pg03');

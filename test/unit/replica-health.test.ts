@@ -11,7 +11,7 @@ describe('a standby', () => {
   let health: ReplicaHealth;
   let now: number;
 
-  /** Whether pg02 is healthy. `parts` describe pg02, and `primary` describes pg01. */
+  /** Returns whether pg02 is healthy. The two arguments override fields of pg02 and of the primary, pg01. */
   const see = (
     parts: Partial<PublishedMember>,
     primary: Partial<PublishedTopology['primary']> = {},
@@ -42,14 +42,14 @@ describe('a standby', () => {
     assert.equal(see({ lag: 16 * MB }), true);
   });
 
-  it('is not healthy any more as soon as it is down, has another role, or has no address', () => {
+  it('becomes unhealthy as soon as it is down, changes its role, or has no address', () => {
     for (const parts of [{ up: false }, { role: 'stopped' }, { role: 'unknown' }, { address: '' }] as const) {
       assert.equal(see({}), true);
       assert.equal(see(parts), false, `a standby must not be healthy with ${JSON.stringify(parts)}`);
     }
   });
 
-  it('does not change between healthy and unhealthy while the primary is lost, because its lag is not known then', () => {
+  it('keeps its health status while there is no primary to measure lag against', () => {
     see({ lag: 2 * MAX });
     assert.equal(see({ lag: undefined, syncState: 'unknown' }, { state: 'lost' }), false);
     see({ lag: 0 });
@@ -77,13 +77,13 @@ describe('a standby', () => {
     assert.equal(see({ lag: 0 }), true);
   });
 
-  it('can be healthy with an unknown lag if the cluster manager shows that the standby replicates', () => {
+  it('can be healthy with an unknown lag if the cluster manager reports it as replicating', () => {
     assert.equal(see({ lag: undefined, syncState: 'async' }), true);
     assert.equal(see({ lag: 2 * MAX }), false);
     assert.equal(see({ lag: undefined, syncState: 'async' }), false);
   });
 
-  it('does not stay healthy if it gets another address, because it may be another machine with the same name', () => {
+  it('has its health reset when its address changes, because it may be a different machine', () => {
     assert.equal(see({ lag: 0 }), true);
     assert.equal(see({ address: '10.77.0.99', lag: undefined, syncState: 'unknown' }), false);
   });

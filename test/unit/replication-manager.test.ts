@@ -83,8 +83,8 @@ describe('the replication manager', () => {
         primary.names === listOf(standbys),
     );
 
-  // A test row is a small transaction that changes no table. If its commit waits, the barrier is in effect.
-  it('to add a standby, sets the barrier, writes test rows, writes the record, and changes the list, in this order', async () => {
+  // To verify the barrier, the manager runs small test transactions that change no table. Their commits must block.
+  it('adds a standby in this order: set the barrier, verify it, write the record, change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -95,7 +95,7 @@ describe('the replication manager', () => {
       'record pg01,pg02',
       `names ${listOf(['pg02'])}`,
     ]);
-    // The record stores the WAL position after the two test rows. The standby has flushed all WAL up to there.
+    // The record stores the WAL position after the two test transactions. The standby has flushed all WAL up to there.
     assert.equal(store.record.entitled.get('pg02'), 0x1020n);
     assert.equal(store.record.counter, 2);
   });
@@ -111,7 +111,7 @@ describe('the replication manager', () => {
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
     const manager = manage({ role, onConfirmed: () => (told += 1) });
-    // The replication manager asks for the name of this node only after it has read a record.
+    // Wait until the manager has read a record, because it does not look up this node's name before then.
     await eventually(() => manager.exists);
     await stays(() => told === 0 && !manager.confirms('7'), 50);
     const ours = { ...confirmed, counter: 2, timeline: 2, highest: 3 };
@@ -124,15 +124,19 @@ describe('the replication manager', () => {
     assert.equal(
       manager.confirms('8'),
       false,
-      'a record with another system identifier must not confirm this node',
+      'a record with another system identifier must not confirm the promotion',
     );
     assert.equal(
       manager.confirms(undefined),
       false,
-      'a record must not confirm this node while the system identifier of this node is not known',
+      'the promotion must stay unconfirmed until the local system identifier is known',
     );
     role.timeline = 1;
-    assert.equal(manager.confirms('7'), false, 'a record of another timeline must not confirm this node');
+    assert.equal(
+      manager.confirms('7'),
+      false,
+      'a record with another timeline must not confirm the promotion',
+    );
     store.put({ ...ours, counter: 4, claim: { member: 'pg01', timeline: 1 } });
     await eventually(() => manager.claims('7'));
     assert.equal(manager.claims('8'), false);
@@ -178,7 +182,7 @@ describe('the replication manager', () => {
     assert.deepEqual(did, ['look anew', 'record pg01', 'names ']);
   });
 
-  it('keeps a standby if only a session that outlived a killed postmaster reports it as gone', async () => {
+  it('does not trust an orphaned backend (postmaster killed) that reports a standby as gone', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -188,7 +192,7 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('replaces a lost standby by another standby, and commits wait until then', async () => {
+  it('keeps commits waiting while it replaces a lost standby with another one', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -236,7 +240,7 @@ describe('the replication manager', () => {
     await eventually(() => store.record.entitled.has('pg03'));
   });
 
-  it('entitles no standby while a busy checkpointer has not read the barrier, because commits do not wait yet', async () => {
+  it('delays entitling a standby until a busy checkpointer has put the barrier into effect', async () => {
     store.put(confirmed);
     primary.checkpointerIsBusy = true;
     primary.comes('pg02');
@@ -248,7 +252,7 @@ describe('the replication manager', () => {
     await entitles('pg02');
   });
 
-  it('entitles no standby that lacks acknowledged commits, and lets commits continue', async () => {
+  it('gives up on a standby that is missing acknowledged commits, and removes the barrier', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     primary.slow.add('pg02');
@@ -265,14 +269,15 @@ describe('the replication manager', () => {
     manage();
     await eventually(() => did.some((line) => line.startsWith('names FIRST 1000')));
     await eventually(() => primary.names === '');
-    // The manager cancels the waiting commits of its test rows. It writes the record before it removes the barrier.
+    // The manager cancels the blocked commits of its test transactions. It writes the record before it removes the
+    // barrier.
     assert.equal(primary.cancelled.length > 0, true);
     assert.equal(did[did.indexOf('names ') - 1], 'record pg01');
     assert.ok(store.record.counter > 10);
     assert.ok(!store.record.entitled.has('pg02'));
   });
 
-  it('entitles no standby that reports more WAL than the primary has sent, before or after the barrier is set', async () => {
+  it('never entitles a standby that reports more WAL than the primary has sent to it', async () => {
     store.put(confirmed);
     const diverged = { sent: primary.flushed, flushed: primary.flushed + 0x1000n };
     primary.comes('pg03', diverged);
@@ -311,7 +316,7 @@ describe('the replication manager', () => {
     assert.equal(store.record.counter, 3);
   });
 
-  it('after a write conflict on the record, changes the list only when another write has succeeded', async () => {
+  it('after a write conflict on the record, writes the record again before it changes the list', async () => {
     store.put(confirmed);
     store.fates.push('refused');
     primary.comes('pg02');
@@ -321,7 +326,7 @@ describe('the replication manager', () => {
     await entitles('pg02');
   });
 
-  it('if a standby is lost while etcd is down, keeps the list, so commits wait', async () => {
+  it('keeps a lost standby in the list while etcd is down, so commits wait', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -389,7 +394,7 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('a new supervise terminates the session of a frozen one, so the frozen one cannot change the list', async () => {
+  it('cannot change the list once another pgcm supervise process has terminated its session', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -399,7 +404,7 @@ describe('the replication manager', () => {
     await other.lock(new AbortController().signal);
     await assert.rejects(async () => frozen?.setNames(''));
     assert.equal(primary.names, listOf(['pg02']));
-    // Later, the process that was frozen continues with a new session.
+    // The original manager then reconnects and carries on.
     primary.goes('pg02');
     await entitles();
   });

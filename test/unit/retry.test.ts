@@ -29,7 +29,7 @@ describe('retrying', () => {
     ]);
   });
 
-  it('ends when it is aborted between attempts', async () => {
+  it('stops if the signal is aborted between attempts', async () => {
     const controller = new AbortController();
     const result = await retryForever(
       () => Promise.reject(new Error('no')),

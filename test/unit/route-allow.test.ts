@@ -12,7 +12,7 @@ import { topologyOf } from '../fakes/topologies.js';
 const never = new AbortController().signal;
 
 describe('the option route-allow, which limits the addresses that clients can be sent to', () => {
-  it('accepts networks and single addresses of IPv4 and IPv6, and allows every address if the list is empty', () => {
+  it('accepts IPv4 and IPv6 addresses and networks; an empty list allows every address', () => {
     const allows = allowedBy(['10.77.0.0/24', '192.0.2.7', '2001:db8::/64']);
     const allowed = ['10.77.0.12', '192.0.2.7', '2001:db8::1', '10.77.1.1', '192.0.2.8', '2001:db9::1'];
     assert.deepEqual(allowed.map(allows), [true, true, true, false, false, false]);
@@ -22,7 +22,7 @@ describe('the option route-allow, which limits the addresses that clients can be
     }
   });
 
-  it('does not let supervise publish an address that is not allowed', async () => {
+  it('lets supervise publish only allowed addresses', async () => {
     const address = { pg01: '10.77.0.11', pg02: '203.0.113.1' } as const;
     const addresses = new Map(Object.entries(address).map(([name, at]) => [name, parseAddress(at)]));
     const manager: Pick<ClusterManager, 'follow'> = {
@@ -37,7 +37,7 @@ describe('the option route-allow, which limits the addresses that clients can be
     assert.throws(() => cluster.addressOf('pg02'), /pg02 has the address 203\.0\.113\.1.*route-allow/);
   });
 
-  it('does not let a proxy write the address of a standby to its files if this address is not allowed', () => {
+  it('makes a proxy ignore a standby whose address is outside the list', () => {
     const topology = topologyOf('pg01');
     const view = routeView(
       parseAddress('10.77.0.11'),

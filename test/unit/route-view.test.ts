@@ -21,7 +21,7 @@ const changed = (parts: Partial<PublishedMember>): PublishedTopology => {
 };
 
 /** etcd stores the address of the primary and the topology in separate keys, so they can disagree for a moment. */
-describe('the values for templates', () => {
+describe('the variables that the proxy passes to configuration templates', () => {
   it('contain the address of the primary, and all members', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg01'));
     assert.equal(view.host, '10.77.0.11');
@@ -55,7 +55,7 @@ describe('the values for templates', () => {
     );
   });
 
-  it('contain no replicas if no standby is healthy; with replica-fallback=primary, the primary is the replica', () => {
+  it('list no replicas if all standbys are down, or just the primary with replica-fallback=primary', () => {
     const down = changed({ up: false });
     assert.equal(names(viewAt('10.77.0.11', down).replicas), '');
     assert.equal(names(viewAt('10.77.0.11', down, 'primary').replicas), 'pg01');
@@ -64,7 +64,7 @@ describe('the values for templates', () => {
     assert.deepEqual([replica?.name, replica?.address], ['primary', '10.9.9.9']);
   });
 
-  it('do not contain members with an invalid name or address. Each of these members is logged once', () => {
+  it('omit a member with an invalid name or address, which is logged only once', () => {
     const bad = topologyOf('pg01');
     const log = new FakeLog();
     const members = bad.members.map((one, at) =>
@@ -78,12 +78,12 @@ describe('the values for templates', () => {
     assert.equal(log.of(events.badValue).length, 2);
   });
 
-  it('do not contain members without a known address', () => {
+  it('omit members whose address is unknown', () => {
     const view = viewAt('10.77.0.11', changed({ address: '' }));
     assert.deepEqual([names(view.members), view.refused], ['pg01', []]);
   });
 
-  it('list a lagging standby as a replica again only after its lag has fallen to half of the limit', () => {
+  it('exclude a lagging standby from the replicas until its lag drops to half of maxLag', () => {
     const topology = new Latest<PublishedTopology | undefined>(changed({ lag: 64 }));
     const views = new RouteViews(topology, { maxLag: 32, fallback: 'none' }, new FakeLog());
     const host = parseAddress('10.77.0.11');

@@ -36,7 +36,7 @@ describe('a group of services', () => {
     assert.equal(getEventListeners(controller.signal, 'abort').length, 0);
   });
 
-  it('stops all other services at the first failure, and waits until they have ended', async () => {
+  it('stops the remaining services when one fails, and waits for them to finish', async () => {
     const error = new Error('broken');
     let cleanedUp = false;
     const failures = await runServices(
@@ -64,7 +64,7 @@ describe('a group of services', () => {
     );
   });
 
-  it('does not report an error that a service throws only because the group was stopped', async () => {
+  it('ignores abort errors during shutdown, but reports other errors', async () => {
     const controller = new AbortController();
     const error = new PgcmError('unavailable', 'the lease was not revoked');
     const group = runServices(
@@ -82,7 +82,7 @@ describe('a group of services', () => {
     assert.deepEqual(await group, [{ service: 'failed', error }]);
   });
 
-  it('passes the reason for the stop to its services', async () => {
+  it('passes the abort reason to its services', async () => {
     const controller = new AbortController();
     const reason = new PgcmError('aborted', 'interrupted by SIGTERM');
     let seen: unknown;

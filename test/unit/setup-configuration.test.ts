@@ -25,7 +25,10 @@ describe('the files that pgcm init and pgcm join write', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-setup-'));
   after(() => rmSync(folder, { recursive: true }));
 
-  /** Loads the options as the command would do it. The files with passwords and keys do not exist here. */
+  /**
+   * Loads `config` for `command`, and returns the errors. Ignores unreadable files, because the test creates no
+   * password or key files.
+   */
   async function problems(command: CommandName, config: string): Promise<readonly string[]> {
     const file = join(folder, 'config.toml');
     writeFileSync(file, config);

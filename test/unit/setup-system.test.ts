@@ -7,7 +7,7 @@ import { System } from '../../src/setup/system.js';
 
 // `pgcm init` and `pgcm join` run as root, and write into folders of other users. Such a user could plant a symbolic
 // link there, to make root change another file.
-describe('the installation does not change the target of a link', () => {
+describe('the installer never modifies what a symbolic link points to', () => {
   const system = new System(new AbortController().signal);
   const access = { owner: `${userInfo().uid}:${userInfo().gid}`, mode: 0o644 };
   const stateOf = (path: string) => [readFileSync(path, 'utf8'), statSync(path).mode & 0o777];

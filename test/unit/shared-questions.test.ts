@@ -5,7 +5,10 @@ import { SharedQuestions } from '../../src/util/shared-questions.js';
 
 const never = new AbortController().signal;
 
-/** SharedQuestions merges equal requests: callers that arrive while one request runs share the next request. */
+/**
+ * SharedQuestions coalesces identical requests. While a request is in flight, new callers wait. They then share a
+ * single follow-up request.
+ */
 test('a caller gets an answer even if an earlier caller has given up', async () => {
   const questions = new SharedQuestions();
   let answer = (text: string): void =>

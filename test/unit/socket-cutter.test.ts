@@ -51,14 +51,14 @@ describe('the code that closes the connections to a lost primary', () => {
     assert.match(await argv(), / dst \[2001:db8::1\]:5432$/);
   });
 
-  // ss closes no connection if there is none, or if a permission is missing. Its output is the same in both cases.
+  // Empty output from `ss` is ambiguous: either there were no connections, or `ss` lacked permission to close them.
   it('logs nothing if ss has closed no connection', async () => {
     await install(':');
     await cutter.cut(address, never);
     assert.deepEqual(told(), []);
   });
 
-  it('logs a failure of ss only once, says what happens to running statements, and does not throw an error', async () => {
+  it('if ss fails, warns once that running statements may hang', async () => {
     await install("echo 'RTNETLINK answers: Operation not permitted' >&2; exit 255");
     await cutter.cut(address, never);
     await cutter.cut(address, never);

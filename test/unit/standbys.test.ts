@@ -17,8 +17,8 @@ const look = (...walsenders: readonly Walsender[]): ReplicationLook => ({
 });
 
 /**
- * The primary makes a standby promotable by making it synchronous and noting that in etcd. These tests cover which
- * standbys qualify.
+ * A standby becomes promotable when the primary makes it synchronous and adds it to the entitlement record in etcd.
+ * These tests cover which standbys qualify.
  */
 describe('the standbys', () => {
   let refused: string[];
@@ -33,7 +33,7 @@ describe('the standbys', () => {
     );
   });
 
-  it('can become promotable if they stream with at most 16 MB of lag; the least lag comes first', () => {
+  it('qualify if they stream with at most 16 MB of lag, and are sorted by lag', () => {
     const all = look(
       sender('pg02', { flushed: 0x0fff_0000n }),
       sender('pg03', { flushed: 0x0fff_ff00n }),
@@ -45,7 +45,7 @@ describe('the standbys', () => {
     assert.deepEqual(standbys.candidates(all, 0), ['pg03', 'pg02']);
   });
 
-  it('need their own address, their own slot and a single connection. Each refusal is logged once', () => {
+  it('are refused for a wrong address, a wrong slot or a duplicate name (logged once)', () => {
     const odd = look(
       sender('pg02', { address: '10.0.0.9' }),
       sender('pg03', { slot: 'pg02' }),
@@ -80,7 +80,7 @@ describe('the standbys', () => {
     assert.equal(slotOf('PG-02.example'), 'pg_02_example');
   });
 
-  it('count as present for one second in the state catchup, and as gone at once without a connection', () => {
+  it('count as gone after one second in the "catchup" state, or as soon as they disconnect', () => {
     const away = look(sender('pg02', { state: 'catchup' }));
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], away, 0)], ['pg02']);
     assert.deepEqual([...standbys.there(['pg02'], away, 900)], ['pg02']);
@@ -89,7 +89,7 @@ describe('the standbys', () => {
     assert.deepEqual([...standbys.there(['pg02'], away, 1_300)], ['pg02']);
   });
 
-  it('are retried after a growing delay if they could not be made promotable, or at once if they reconnect', () => {
+  it('are retried with backoff if they fail to become promotable; a reconnect skips the delay', () => {
     const one = look(sender('pg02'));
     standbys.failed('pg02', one, 0);
     assert.deepEqual(standbys.candidates(one, 900), []);

@@ -117,7 +117,7 @@ function look(signal = never, more: Partial<Sources> = {}): Promise<ClusterStatu
 }
 
 describe('the status of a healthy cluster', () => {
-  it('reports no problems. Shows what each member reports about itself, and what the primary reports about the standbys', async () => {
+  it('shows the role and replication state of every member, and no problems', async () => {
     history.reports = [reportOf('run-0')];
     const status = await look();
     assert.deepEqual([status.wrong, status.unknown, isWell(status)], [[], [], true]);
@@ -157,7 +157,7 @@ describe('the status of a healthy cluster', () => {
     }
   });
 
-  it('notes that there is no automatic failover if pgcm runs PostgreSQL, and etcd has too few members', async () => {
+  it('adds a note if a native cluster has too few etcd members for automatic failover', async () => {
     const report = { name: 'pg01', state: 'primary', streams: false, record: 1, position: 0n, doing: 'wait' };
     const reports = [{ ...report, primaryOf: 1, asks: 0, answers: 0 }];
     const coordination = {
@@ -175,7 +175,7 @@ describe('the status of a healthy cluster', () => {
     assert.deepEqual(await notes(1, {}), []);
   });
 
-  it('says why no member is promoted if none of the running standbys may be promoted', async () => {
+  it('explains that failover is blocked when only stopped members may be promoted', async () => {
     const waiting = healthyTopology();
     const manager = {
       ...{ obstacles: [], moves: [] },
@@ -231,7 +231,7 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('takes the time of the last primary change from the switchover history if necessary', async () => {
+  it('takes the time of the last primary change from the switchover history if etcd has no topology', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
@@ -244,13 +244,13 @@ describe('the status of a healthy cluster', () => {
   });
 });
 
-describe('if all nodes still run the supervise of the older tool pgsql-cluster-manager', () => {
+describe('if all nodes are still supervised by the older tool pgsql-cluster-manager', () => {
   beforeEach(() => {
     const unsupported = new PgcmError('unsupported', 'Inspect: 12 UNIMPLEMENTED');
     nodes = Object.fromEntries(names.map((name) => [name, unsupported]));
   });
 
-  it('no member is shown as offline, and the status says what to replace', async () => {
+  it('no member is shown as offline, and the status advises an upgrade', async () => {
     const status = await look();
     assert.deepEqual(status.wrong, []);
     assert.match(
@@ -275,17 +275,17 @@ describe('if all nodes still run the supervise of the older tool pgsql-cluster-m
 describe('the section "Wrong" of the status', () => {
   const cases: readonly (readonly [string, () => void, RegExp])[] = [
     [
-      'no published address of the primary',
+      'that the route is missing',
       () => routes.remove(),
       /etcd has no address of the primary: the key does not exist/,
     ],
     [
-      'a published value that is no address',
+      'a route that is not a valid address',
       () => routes.putBad('"x" is no address'),
       /etcd has no address of the primary: "x" is no address/,
     ],
     [
-      'a published address that is not the address of the primary',
+      'a route that does not point to the primary',
       () => {
         const route = { address: '10.77.0.13', revision: routes.put('10.77.0.13'), appliedAt: '' };
         for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
@@ -394,7 +394,7 @@ describe('the section "Wrong" of the status', () => {
     });
   }
 
-  it('does not include the effects of a running failover', async () => {
+  it('does not include the pause and the move request of a switchover in progress', async () => {
     lock.take(holder);
     requests.put(request);
     proxies.put(proxyOf('app01', { pause: { kind: 'paused', request: 'run-1' } }));
@@ -424,7 +424,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual([isWell(status), status.members.length], [false, 3]);
   });
 
-  it('includes everything in etcd while etcd is down, but the answers of the nodes are shown', async () => {
+  it('includes only the information from etcd when etcd is down but the nodes answer', async () => {
     const failure = new PgcmError('unavailable', 'etcd: no member answers');
     for (const store of [routes, lock, requests, proxies, history]) store.failure = failure;
     const status = await look();
@@ -453,7 +453,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('is not printed after an abort: the whole check fails with the reason for the abort', async () => {
+  it('is not used to report an abort: the command fails instead', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });
@@ -496,7 +496,7 @@ describe('the history', () => {
     assert.ok(text.indexOf('run-9') < text.indexOf('run-8'));
   });
 
-  it('can be printed as one JSON document. As text, an empty history is one sentence', () => {
+  it('can be printed as JSON. The text output says so if there are no reports', () => {
     const json = JSON.parse(historyJson({ reports: [reportOf('a')], problems: [] })) as {
       reports: unknown[];
     };

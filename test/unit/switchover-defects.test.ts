@@ -19,7 +19,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
         assert.equal(
           signal.aborted,
           false,
-          `the deadline of "${name}" must begin with this clean-up step, and not with the switchover`,
+          `the timeout of "${name}" must count from the start of that step, not from the start of the switchover`,
         );
         done.push(name);
       },
@@ -47,7 +47,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
     assert.deepEqual(done, ['undo two', 'undo one']);
   });
 
-  it('a failed clean-up shows in the exit status; clients resume before the move request is withdrawn', async () => {
+  it('a failed clean-up shows in the exit status, but does not keep clients paused', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('unmigrate', fail('internal', 'the CIB is read-only'));
     const outcome = await run(cluster);
@@ -94,7 +94,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
 
   const later = { resume: 'release', unmigrate: 'unmigrate', rejoin: 'rejoin', unlock: 'unlock' };
   for (const [deed, step] of Object.entries(later)) {
-    it(`if a switchover is interrupted in the step "${step}", the log names the remaining steps, and how long they take at most`, async () => {
+    it(`after an interrupt during "${step}", the log shows the remaining steps and their time limit`, async () => {
       const cluster = new FakeCluster();
       const interrupt = new AbortController();
       cluster.faults.set(deed, () => {

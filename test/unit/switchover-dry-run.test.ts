@@ -20,7 +20,7 @@ describe('a dry run', () => {
     assert.deepEqual([...new Set(deeds)].toSorted(), ['health', 'inspect']);
   });
 
-  it('before the first switchover, says that the length of the pause is not known yet, and shows the limit', async () => {
+  it('shows the maximum pause instead of an estimate if no switchover has succeeded yet', async () => {
     const cluster = new FakeCluster();
     cluster.earlier = [
       reportOf('rolled-back', { status: 4, steps: [{ name: 'pause', ms: 1, error: 'open' }] }),
@@ -33,7 +33,7 @@ describe('a dry run', () => {
     );
   });
 
-  it('ends with status 3 if the failover would be refused', async () => {
+  it('exits with status 3 if the failover would be refused', async () => {
     const cluster = new FakeCluster();
     cluster.illness.set('pg03', { part: 'postgres', healthy: false, message: 'it is down' });
     const plan = await dryRun(cluster.context(), switchoverSteps, never);

@@ -5,8 +5,8 @@ import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 
-describe('a switchover and the proxies', () => {
-  it('aborts immediately if a proxy cannot pause, says what to do next, and clients continue', async () => {
+describe('a switchover in a cluster with proxies', () => {
+  it('aborts immediately if a proxy cannot pause, resumes the clients, and says what to do next', async () => {
     const cluster = new FakeCluster();
     cluster.proxyAnswer = 'failed';
     const startedAt = performance.now();
@@ -26,7 +26,7 @@ describe('a switchover and the proxies', () => {
     cluster.proxyAnswer = undefined;
     const outcome = await run(cluster, cluster.context({ pauseTimeout: 50 }));
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /did not report within .* that their clients wait: app01/);
+    assert.match(outcome.message, /did not report within .* that they had paused their clients: app01/);
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
@@ -48,7 +48,7 @@ describe('a switchover and the proxies', () => {
     assert.equal(release.release, 2n);
   });
 
-  it('with --force, continues without a proxy that does not work, and does not wait for this proxy', async () => {
+  it('with --force, skips a broken proxy instead of waiting for it', async () => {
     const cluster = new FakeCluster();
     cluster.proxies.put(proxyOf('app02', { route: undefined, error: 'PgBouncer is away' }));
     const refused = await run(cluster);
@@ -58,7 +58,7 @@ describe('a switchover and the proxies', () => {
     assert.equal(outcome.status, 0, outcome.message);
   });
 
-  it('with --force, continues without a proxy that finds no primary', async () => {
+  it('with --force, skips a proxy that cannot reach the primary', async () => {
     const cluster = new FakeCluster();
     cluster.deaf.add('app02');
     cluster.proxies.put(proxyOf('app02', { hold: { kind: 'over', why: 'connection refused' } }));
@@ -77,7 +77,7 @@ describe('a switchover and the proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('does not move the primary if the clients of a proxy have already continued', async () => {
+  it('does not move the primary if a proxy has resumed its clients too early', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       await new Promise((resolve) => setTimeout(resolve, 20));
@@ -89,7 +89,7 @@ describe('a switchover and the proxies', () => {
     assert.ok(!order(cluster).includes('migrate'));
   });
 
-  it('does not move the primary if a proxy has stopped, because its clients are no longer paused', async () => {
+  it('does not move the primary if a proxy has exited, which ends the pause for its clients', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       await new Promise((resolve) => setTimeout(resolve, 20));
@@ -100,7 +100,7 @@ describe('a switchover and the proxies', () => {
     assert.ok(!order(cluster).includes('migrate'));
   });
 
-  it('names a proxy whose clients do not continue, even if this proxy started after the pause had begun', async () => {
+  it('reports a proxy that fails to resume its clients, even one that started during the pause', async () => {
     const cluster = new FakeCluster();
     cluster.onMove = () => {
       // This proxy paused its clients when it started, and misses the request to resume them.
@@ -111,15 +111,15 @@ describe('a switchover and the proxies', () => {
     };
     const outcome = await run(cluster, cluster.context({ resumeTimeout: 50 }));
     assert.equal(outcome.status, 6, outcome.message);
-    assert.match(outcome.message, /did not report within .* that their clients continue: app02;/);
+    assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
   });
 
-  it('repeats the pause before the move on nodes without a proxy, because supervise may have restarted', async () => {
+  it('pauses nodes without a proxy a second time before the move, in case `pgcm supervise` has restarted', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {
       orders.push([name, expiry]);
-      // The supervise of pg03 restarts while other nodes are being paused. At startup, it resumes its PgBouncer.
+      // `pgcm supervise` on pg03 restarts while other nodes are being paused. At startup, it resumes its PgBouncer.
       if (name === 'pg03' && orders.length <= 3) setTimeout(() => cluster.paused.delete('pg03'), 10);
     };
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 50)));
@@ -140,7 +140,7 @@ describe('a switchover and the proxies', () => {
     );
   });
 
-  it('does not move the primary if the repeated pause fails on a node without a proxy', async () => {
+  it('does not move the primary if the second pause request fails on a node without a proxy', async () => {
     const cluster = new FakeCluster();
     let asked = 0;
     cluster.faults.set('pause pg03', () => {
@@ -155,7 +155,7 @@ describe('a switchover and the proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('leaves the pause of a node to its proxy, if it has one, and does not also ask supervise', async () => {
+  it('pauses a node that has a proxy only through that proxy, not through `pgcm supervise`', async () => {
     const cluster = new FakeCluster();
     cluster.join('pg03-proxy');
     cluster.inspections.set('pg03', (found) => ({ ...found, proxy: 'pg03-proxy' }));

@@ -6,8 +6,8 @@ import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
 /**
- * As with Patroni, `pgcm supervise` runs on separate hosts (ops1 and ops2) and not on the database hosts. The target is
- * the standby that becomes the new primary.
+ * In these tests, `pgcm supervise` runs on separate hosts (ops1 and ops2) instead of the database hosts. Patroni
+ * clusters allow this setup. The target is the standby that becomes the new primary.
  */
 describe('a switchover in which any supervise process can act for the whole cluster', () => {
   let cluster: FakeCluster;
@@ -18,7 +18,7 @@ describe('a switchover in which any supervise process can act for the whole clus
   const failover = (speakers: readonly string[], options = {}): Promise<SwitchoverReport> =>
     run(cluster, { ...cluster.context(options), apis: cluster.speakers(...speakers) });
   const asked = (): readonly string[] => cluster.deeds.filter((deed) => deed.startsWith('migrate'));
-  /** The addresses on which clients continued. */
+  /** The server addresses that clients were sent to after the pause. */
   const resumed = (): readonly (string | undefined)[] => [
     ...new Set(cluster.deeds.filter((deed) => deed.startsWith('resume')).map((deed) => deed.split(' ')[2])),
   ];
@@ -50,7 +50,7 @@ describe('a switchover in which any supervise process can act for the whole clus
   });
 
   for (const code of ['no-primary', 'no-sync-standby'] as const) {
-    it(`clients wait for the target when a supervise dies half-way, and the next supervise answers ${code}`, async () => {
+    it(`clients wait for the target if one supervise dies during the move and the next answers ${code}`, async () => {
       diesHalfWay('ops1', fail('unavailable', 'connection refused'));
       cluster.faults.set('migrate via ops2', fail(code, 'the old primary stops'));
       const { status, message } = await failover(['ops1', 'ops2']);
@@ -59,7 +59,7 @@ describe('a switchover in which any supervise process can act for the whole clus
     });
   }
 
-  it('clients wait for the target when the only supervise restarts half-way', async () => {
+  it('clients wait for the target when the only supervise restarts during the move', async () => {
     let refusals = 3;
     diesHalfWay('ops1', () => {
       refusals -= 1;

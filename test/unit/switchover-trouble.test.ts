@@ -68,7 +68,7 @@ describe('a switchover with problems', () => {
     assert.match(logged.join('\n'), /overridden by --force: pg01: pid 4711 /);
   });
 
-  describe('shortly after another failover', () => {
+  describe('shortly after the primary has changed', () => {
     /** While `isActive()` returns true, applies `changes` to the reported state of every standby. */
     const standbys = (cluster: FakeCluster, changes: Partial<Member>, isActive: () => boolean): void =>
       void cluster.inspections.set('pg01', ({ manager, ...found }) => {
@@ -97,7 +97,7 @@ describe('a switchover with problems', () => {
       });
     }
 
-    it('if it refuses, says how long it has waited', async () => {
+    it('says how long it waited before refusing', async () => {
       const cluster = new FakeCluster();
       standbys(cluster, { role: 'stopped' }, () => true);
       const outcome = await run(cluster);
@@ -146,7 +146,7 @@ describe('a switchover with problems', () => {
   });
 
   for (const request of ['checkpoint', 'pause pg02', 'resume pg02', 'rejoin']) {
-    it(`repeats the request '${request}' while pgcm supervise restarts`, async () => {
+    it(`retries the request '${request}' while pgcm supervise restarts`, async () => {
       const cluster = new FakeCluster();
       let attempts = 0;
       cluster.faults.set(request, () => {
@@ -160,7 +160,7 @@ describe('a switchover with problems', () => {
     });
   }
 
-  it('lets the clients continue if one pause fails while another pause is still in progress', async () => {
+  it('lets the clients continue if pausing fails on one host while it is still in progress on another', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', fail('refused', 'PgBouncer has refused'));
     cluster.faults.set('pause pg02', () => delay(20));
@@ -168,7 +168,7 @@ describe('a switchover with problems', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('prints the commands for the old primary if the old primary cannot rejoin by itself', async () => {
+  it('prints the commands to run if the old primary cannot rejoin by itself', async () => {
     const cluster = new FakeCluster();
     cluster.rejoined = { kind: 'refused', why: 'it has diverged', commands: ['pg_rewind x', 'start y'] };
     const outcome = await run(cluster);
@@ -184,7 +184,7 @@ describe('a switchover with problems', () => {
     );
   });
 
-  it('ends with status 6 if its report cannot be stored', async () => {
+  it('exits with status 6 if its report cannot be stored', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('history', fail('unavailable', 'etcd does not answer'));
     const outcome = await run(cluster);

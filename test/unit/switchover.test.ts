@@ -5,7 +5,7 @@ import type { NodeInspection } from '../../src/domain/inspection.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 
-/** Changes the answer of the primary: both standbys are synchronous. */
+/** Rewrites the inspection result of the primary so that both standbys appear synchronous. */
 function withTwoSynchronous(found: NodeInspection): NodeInspection {
   const { manager, postgres } = found;
   assert.ok(manager !== undefined && postgres !== undefined);
@@ -21,7 +21,7 @@ function withTwoSynchronous(found: NodeInspection): NodeInspection {
 }
 
 describe('a switchover', () => {
-  it('checks the nodes, takes the lock, pauses clients, moves the primary, and lets clients continue before it cleans up', async () => {
+  it('runs its steps in the right order, and resumes clients before it cleans up', async () => {
     const cluster = new FakeCluster();
     const outcome = await run(cluster);
     assert.equal(outcome.status, 0, outcome.message);
@@ -71,7 +71,7 @@ describe('a switchover', () => {
     assert.deepEqual(order(cluster), ['health']);
   });
 
-  it('if PostgreSQL on a node does not work, says so, and names the most frequent cause', async () => {
+  it('names the most common cause if PostgreSQL is down on a node', async () => {
     const cluster = new FakeCluster();
     cluster.illness.set('pg01', { part: 'postgres', healthy: false, message: 'connect ENOENT' });
     const outcome = await run(cluster);
@@ -118,7 +118,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('asks no second node after a timeout, because the first node may still move the primary', async () => {
+  it('does not try a second node after a timeout, because the first node may still move the primary', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('migrate via pg01', hang);
     const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -145,7 +145,7 @@ describe('a switchover', () => {
   });
 
   for (const dead of ['pg01', 'pg02']) {
-    it(`after the move, removes the move request through another node if ${dead} does not answer`, async () => {
+    it(`clears the completed move request through another node if ${dead} does not answer`, async () => {
       const cluster = new FakeCluster();
       cluster.faults.set(`unmigrate via ${dead}`, hang);
       const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -154,7 +154,7 @@ describe('a switchover', () => {
     });
   }
 
-  it('reports a timeout, and not a held lock, if etcd does not answer', async () => {
+  it('reports a timeout rather than a lock conflict if etcd does not answer', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('lock', hang);
     const outcome = await run(cluster, cluster.context({ lockTimeout: 50 }));
@@ -197,7 +197,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('if the lock could not be released, says that the lock expires by itself', async () => {
+  it('says when the lock will expire if releasing it fails', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('unlock', fail('unavailable', 'etcd does not answer'));
     const outcome = await run(cluster);
@@ -218,7 +218,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('if it is interrupted while it waits for the lock, leaves the queue before it ends', async () => {
+  it('withdraws its pending lock request before it exits on SIGINT', async () => {
     const cluster = new FakeCluster();
     const interrupt = new AbortController();
     let takenBack = false;
@@ -234,7 +234,7 @@ describe('a switchover', () => {
   });
 
   for (const step of ['health pg02', 'lock', 'pause pg02']) {
-    it(`undoes everything if it is interrupted in "${step}", and ends with the exit status for the signal`, async () => {
+    it(`undoes everything if it is interrupted in "${step}", and exits with status 130`, async () => {
       const cluster = new FakeCluster();
       const interrupt = new AbortController();
       cluster.faults.set(step, (signal) => {

@@ -10,7 +10,10 @@ import { viewAt } from '../fakes/views.js';
 
 const render = (text: string, host = '10.0.0.1'): string => compileTemplate(text, 'ini').render(viewAt(host));
 
-/** Returns the position and the reason of the error. Fails unless the error names the file. */
+/**
+ * Compiles an invalid template, and returns the position and reason of the error. Asserts that the error names the
+ * file.
+ */
 function mistake(text: string): { at: string; why: string } {
   try {
     compileTemplate(text, '/etc/pgbouncer/pgbouncer.ini.template');
@@ -94,7 +97,7 @@ describe('a template', () => {
     assert.equal(whole('{{#each Members}}{{#if Healthy}}{{Name}} {{/if}}{{/each}}'), 'pg01 pg02 pg03 ');
   });
 
-  it('prints {{ after a backslash', () => {
+  it('lets a backslash escape {{', () => {
     assert.equal(render('\\{{Host}} {{Host}}'), '{{Host}} 10.0.0.1');
   });
 
@@ -105,7 +108,7 @@ describe('a template', () => {
       '2:6',
       /there is no name "Hots" here; use one of Host, host/,
     ],
-    ["an unknown name in Handlebars' form", '{{Host}} {{ primary }}', '1:13', /"primary"/],
+    ['an unknown name in Handlebars syntax', '{{Host}} {{ primary }}', '1:13', /"primary"/],
     ['an unknown name inside a block', '{{Host}}\n{{#if Host}}\n\n {{.Foo}}{{/if}}', '4:5', /"Foo"/],
     ['an unknown name in an else', '{{Host}}{{#if Host}}\n{{else}}\n{{Foo}}{{/if}}', '3:3', /"Foo"/],
     ['an unknown name in an else if', '{{#if Host}}\n{{else if Foo}}\n{{/if}}', '2:11', /"Foo"/],
@@ -123,13 +126,13 @@ describe('a template', () => {
       /Lag may be missing: .*{{#if Lag}}/,
     ],
     [
-      'a value that is missing in the else',
+      'Sync.Name in the else branch of #if Sync',
       '{{#if Sync}}{{else}}{{Sync.Name}}{{/if}}',
       '1:23',
       /Sync may be missing/,
     ],
     [
-      'a value that is missing inside #unless',
+      'Cluster.State inside #unless Cluster',
       '{{#unless Cluster}}{{Cluster.State}}{{/unless}}',
       '1:22',
       /Cluster may/,
@@ -148,24 +151,24 @@ describe('a template', () => {
       /here; use one of Name, Address/,
     ],
     ['a field of the address', '{{.Host.Name}}', '1:4', /"Host\.Name"/],
-    ['a name from outside of the template', '{{../Host}}', '1:3', /"\.\.\/Host"/],
-    ['the object with all values', '{{this}}', '1:3', /"this"/],
+    ['../ at the top level', '{{../Host}}', '1:3', /"\.\.\/Host"/],
+    ['the root object as text', '{{this}}', '1:3', /"this"/],
     ['a helper', '{{lookup Host 1}}', '1:1', /lookup cannot have arguments/],
     ['an unknown helper', '{{Host}}\n{{upper Host}}', '2:1', /upper cannot have arguments/],
-    ['a text', '{{"Host"}}', '1:1', /does not support the expression/],
+    ['a string literal', '{{"Host"}}', '1:1', /does not support the expression/],
     ['a number', '{{1}}', '1:1', /write a name/],
     ['an unknown block', '{{#with Host}}{{/with}}', '1:1', /no block "with"/],
     ['a block with the name of a value', '{{#Host}}{{/Host}}', '1:1', /no block "Host"/],
-    ['#each of a text', '{{#each Host}}{{/each}}', '1:9', /Host is not a list/],
+    ['#each over a string', '{{#each Host}}{{/each}}', '1:9', /Host is not a list/],
     ['a partial', 'x\n {{> other}}', '2:2', /partials/],
     ['an unclosed block', '{{Host}}\n{{#if Host}}\nx\n', '4:1', /is not closed/],
     [
-      'a block that ends with the name of another block',
+      'a mismatched closing tag',
       '{{Host}}\n {{#if Host}}\n{{/each}}',
       '2:5',
       /{{#if}} ends with {{\/each}}, but must end with {{\/if}}/,
     ],
-    ['an end without a beginning', '{{Host}}\n{{/if}}', '2:1', /has no beginning/],
+    ['a closing tag without an opening tag', '{{Host}}\n{{/if}}', '2:1', /has no beginning/],
     ['a placeholder without the last brace', 'a\nb {{Host}\n', '2:9', /the closing }} is missing/],
     [
       'a placeholder without closing braces at the end of the template',
@@ -179,7 +182,7 @@ describe('a template', () => {
     ["Go's pipeline", '{{.Host | printf "%q"}}', '1:1', /the expression/],
     ["Go's variable", 'x {{$h := .Host}}', '1:3', /the expression/],
     ["Go's dot", 'x {{.}}', '1:3', /the expression/],
-    ["a backslash before Go's form", 'C:\\{{.Host}}', '1:4', /a backslash before/],
+    ['a backslash before a Go-style placeholder', 'C:\\{{.Host}}', '1:4', /a backslash before/],
     [
       'a template without a placeholder',
       '[databases]\nx = host=10.0.0.1\n',

@@ -47,7 +47,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
   });
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  it('checks the new file, writes it, and reloads the program, without a shell', async () => {
+  it('installs the new file between the check and reload commands, and runs both without a shell', async () => {
     const check = [program('check', `grep -q 'to 10' "$1" && cp "$1" ${folder}/seen`), '{file}', '$HOME; x'];
     const output = open({ check, reload: [program('reload'), '--file={file}'] });
     assert.equal(output.isCurrent(FIRST), false);
@@ -101,7 +101,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.equal(read(), 'old');
   });
 
-  it('repeats a failed reload, even after a restart', async () => {
+  it('retries a failed reload, even after a restart', async () => {
     const reload = [program('reload', `test -e ${join('$(dirname "$0")', 'up')}`)];
     const output = open({ reload });
     await assert.rejects(output.apply(FIRST, never), /reload\.sh: exit status 1/);
@@ -151,7 +151,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.equal(read(), 'to 10.0.0.1\n');
   });
 
-  it('fails until the template is valid, and later keeps using the last valid template', async () => {
+  it('falls back to the last valid template, and fails if there has never been one', async () => {
     template('{{Hots}}');
     const output = open();
     await assert.rejects(output.apply(FIRST, never), /template:1:3: there is no name "Hots"/);

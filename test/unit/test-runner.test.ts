@@ -82,7 +82,7 @@ async function run(source: string, { timeoutMs = 60_000, pattern = '', interrupt
   return { passed, failed, skipped, complaints, printed };
 }
 
-test('tests and subtests are counted, suites are not counted, and skipped tests and todo tests are named', async () => {
+test('the result counts tests but not suites, and lists skipped and todo tests by name', async () => {
   const result = await run(`
     test('a', async (t) => { await t.test('b', () => {}); });
     describe('suite', () => { it('c', () => {}); it('d', { skip: true }, () => {}); });
@@ -98,7 +98,7 @@ test('a file without tests fails', async () => {
   assert.deepEqual((await run('')).complaints, ['contains no test']);
 });
 
-test('a file fails if it ends with an error, even if its tests have passed', async () => {
+test('a file fails if it exits with a non-zero status, even if its tests have passed', async () => {
   const result = await run(`test('a', () => {}); process.on('exit', () => { process.exitCode = 3; });`);
   assert.deepEqual(result.complaints, ['ended with status 3, although no test failed']);
 });
@@ -156,7 +156,7 @@ test('without arguments the quick tests run, and `all` runs everything', () => {
   assert.ok(!parseTestArguments(['contract']).isQuick);
 });
 
-test('if only a pattern is given, tests of all kinds run, but they are not repeated on other versions of Node.js', () => {
+test('a pattern alone selects tests of all kinds, on the current Node.js version only', () => {
   const parts = (...args: readonly string[]): readonly string[] => parseTestArguments(args).parts;
   assert.deepEqual(parts('switchover'), ['unit', 'model', 'contract', 'acceptance']);
   assert.deepEqual(parts('node', 'unit', 'deadline'), ['unit', 'node']);
@@ -180,7 +180,7 @@ test('test files run in parallel, unless they share a playground or need the who
   });
 });
 
-test('jobs start in order, and run in parallel as far as the machine has capacity', async () => {
+test('jobs start in order, and run in parallel up to the capacity of the machine', async () => {
   const events: string[] = [];
   const job = (name: string, share: number): Job => ({
     share,
@@ -200,7 +200,7 @@ test('jobs start in order, and run in parallel as far as the machine has capacit
   ]);
 });
 
-test('after an abort, the running jobs end, and no other job is started', async () => {
+test('after an abort, running jobs finish and no new job starts', async () => {
   const stopper = new AbortController();
   const last = { share: WHOLE_MACHINE, run: () => Promise.resolve('last') };
   const first = {

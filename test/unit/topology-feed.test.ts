@@ -28,7 +28,7 @@ describe('the topology that a proxy follows', () => {
     await running;
   });
 
-  it('after a restore of etcd, `latest` is the restored topology, and `newest` keeps the newer one', async () => {
+  it('an etcd restore rolls back `feed.latest`, but `feed.newest` stays on the highest timeline', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const feed = new TopologyFeed(topologies, new FakeLog());
     const stop = new AbortController();

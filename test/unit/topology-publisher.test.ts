@@ -81,7 +81,7 @@ describe('the publisher of the topology', () => {
   const see = (wanted: Wanted, topology: Topology = healthyTopology()): void =>
     publisher.observe({ topology, wanted });
 
-  it('on the node of the primary, publishes the topology once, and again only after a change', async () => {
+  it('on the primary, publishes the topology at first and then only when it changes', async () => {
     see(primary('pg01'));
     await eventually(() => topologies.current !== undefined);
     const view = topologies.current;
@@ -158,7 +158,7 @@ describe('the publisher of the topology', () => {
     assert.equal(routes.reading.kind === 'route' && routes.reading.route.address, '10.77.0.12');
   });
 
-  it('publishes only the route while PostgreSQL on this node has not answered', async () => {
+  it('publishes the route without a topology if the local PostgreSQL has not answered yet', async () => {
     postgresHere.systemIdentifier = undefined;
     const change = { address: parseAddress('10.77.0.11'), expected: 0n };
     const sight = { topology: healthyTopology(), wanted: primary('pg01') };
@@ -166,7 +166,7 @@ describe('the publisher of the topology', () => {
     assert.equal(topologies.current, undefined);
   });
 
-  it('publishes at once when the primary on this node dies, and when it is back', async () => {
+  it('updates the topology at once when the local primary dies or comes back', async () => {
     see(primary('pg01'));
     await eventually(() => topologies.current?.primary.state === 'up');
     publisher.onLost();
@@ -179,7 +179,7 @@ describe('the publisher of the topology', () => {
     await eventually(() => topologies.current?.primary.state === 'up');
   });
 
-  it('does not publish that the primary on another node died', async () => {
+  it('does not mark the primary as lost when the local standby dies', async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg02';
     publisher.onLost();
@@ -212,7 +212,7 @@ describe('the publisher of the topology', () => {
     }
   });
 
-  it('does not publish a new primary as lost merely because the cluster manager does not show it yet', async () => {
+  it('keeps a new primary marked as up even if the cluster manager has not noticed it yet', async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg03';
     see(primary('pg01'));

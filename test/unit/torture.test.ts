@@ -40,7 +40,7 @@ test('the same seed always plans the same faults', () => {
 });
 
 for (const cluster of clusters) {
-  test(`with ${cluster}, each kind of fault occurs within eight storms, most kinds occur within three storms, and faults overlap`, () => {
+  test(`with ${cluster}, eight storms cover every kind of fault, and faults overlap`, () => {
     for (let seed = 1; seed <= 50; seed++) {
       const missingIn = (count: number): readonly FaultKind[] => {
         const faults = storms(seed, count, cluster).flatMap((storm) => storm.faults);
@@ -85,16 +85,16 @@ test('some kinds of faults need a certain cluster manager', () => {
   );
 });
 
-test('a fault that found nothing to break is repeated in the next storm, unless it needs a healthy cluster', () => {
+test('a fault that found nothing to break is retried in the next storm, unless it needs a healthy cluster', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const schedule = new FaultSchedule(seed, 'pacemaker');
     schedule.next();
     schedule.again(['kill checkpointer', 'move']);
     const [, ...others] = schedule.next().faults.map(({ kind }) => kind);
-    assert.ok(others.includes('kill checkpointer'), `with seed ${seed}, the fault was not repeated`);
+    assert.ok(others.includes('kill checkpointer'), `with seed ${seed}, the fault was not retried`);
     assert.ok(
       !others.includes('move'),
-      `with seed ${seed}, an opener was repeated in the middle of a storm, but it needs a healthy cluster`,
+      `with seed ${seed}, an opener was retried in the middle of a storm, but it needs a healthy cluster`,
     );
   }
 });
@@ -118,7 +118,7 @@ test('two primaries on one timeline are a split brain', () => {
   assert.match(found.join(), /a and b acknowledged writes on the same timeline \(2\)/);
 });
 
-test('a write acknowledged on an old timeline after one on a newer timeline is a split brain', () => {
+test('it is a split brain if the old primary still accepts writes after the new primary has taken over', () => {
   const found = conflicts([ack(1, 1, 'a', 0), ack(2, 2, 'b', 100), ack(3, 1, 'a', 300)]);
   assert.match(
     found.join(),

@@ -14,7 +14,7 @@ function pool(database: string, clientsWaiting: number, servers: number): Bounce
   return { database, user: 'app', clientsWaiting, servers, longestWait: 0, poolMode: undefined };
 }
 
-/** The proxy watches for these signs. After each sign, it checks at once whether the primary still works. */
+/** Whenever the proxy sees a sign of trouble, it probes the primary immediately. */
 describe('signs of trouble with the primary', () => {
   let bouncers: readonly [FakeBouncer, FakeBouncer];
   let topology: Latest<PublishedTopology | undefined>;
@@ -51,7 +51,7 @@ describe('signs of trouble with the primary', () => {
     await eventually(() => bouncers[1].count('SHOW POOLS') >= before + times);
   };
 
-  it('are not reported while no client waits and the primary is not lost', async () => {
+  it('are not reported in a healthy cluster', async () => {
     topology.set(topologyOf());
     await looks();
     assert.equal(suspicions, 0);
@@ -75,8 +75,8 @@ describe('signs of trouble with the primary', () => {
 
   for (const [what, row] of [
     ['waiting clients of a pool that has a server connection', pool('app', 5, 1)],
-    ['a pool without server connections and without waiting clients', pool('app', 0, 0)],
-    ['clients of a database that does not lead to the primary', pool('reports', 5, 0)],
+    ['an idle pool with zero server connections', pool('app', 0, 0)],
+    ['clients of a database that does not point to the primary', pool('reports', 5, 0)],
   ] as const) {
     it(`do not include ${what}`, async () => {
       bouncers[0].waiting = [row];
@@ -85,7 +85,7 @@ describe('signs of trouble with the primary', () => {
     });
   }
 
-  it('include clients of any database if all databases lead to the primary', async () => {
+  it('include clients of any database if all databases point to the primary', async () => {
     follows = 'all';
     bouncers[0].waiting = [pool('reports', 5, 0)];
     await eventually(() => suspicions > 0);

@@ -10,7 +10,7 @@ for (const name of ['proxy', 'supervise'] as const) {
     const unit = readFileSync(packageFile('systemd', `pgcm-${name}.service`), 'utf8');
     const setting = (key: string): string => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1] ?? '';
 
-    it(`starts pgcm ${name} with options that this command has`, () => {
+    it(`starts pgcm ${name} with valid options`, () => {
       const [program, ...args] = setting('ExecStart').split(' ');
       assert.equal(program, '/usr/bin/pgcm');
       const invocation = parseCommandLine(args);
@@ -25,7 +25,7 @@ for (const name of ['proxy', 'supervise'] as const) {
       assert.deepEqual(unknown, []);
     });
 
-    it('is restarted however often it fails', () => {
+    it('is restarted no matter how often it fails', () => {
       assert.equal(setting('Restart'), 'always');
       assert.equal(setting('StartLimitIntervalSec'), '0');
     });

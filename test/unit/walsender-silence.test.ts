@@ -30,7 +30,7 @@ function silentAfter(lookAt: (ms: number) => ReplicationLook, until = 10_000): n
 
 /** A walsender is "silent" if its standby is still connected but has stopped replying. */
 describe('a silent walsender', () => {
-  it('is found if its standby has not acknowledged WAL for two seconds', () => {
+  it('is reported if its standby has not acknowledged WAL for two seconds', () => {
     assert.equal(
       silentAfter(() => look()),
       2_000,
@@ -44,7 +44,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is reported after 2 s plus twice wal_receiver_status_interval if there is no WAL to acknowledge', () => {
+  it('is reported on an idle primary after (2 s + 2 * wal_receiver_status_interval)', () => {
     const idle = { flushed: 200n };
     assert.equal(
       silentAfter(() => look(idle)),
@@ -60,7 +60,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is reported when new WAL stays unacknowledged for 1.5 s, even if the last reply is much older', () => {
+  it('gets 1.5 s for its standby to acknowledge new WAL, however old the last reply is', () => {
     const after = (ms: number): ReplicationLook => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);
   });

@@ -47,7 +47,10 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
   return order.flatMap((weight) => all.filter((finding) => finding.weight === weight));
 }
 
-/** The problems that `pgcm status` reports. @param isLeftover whether the switchover with this id has ended */
+/**
+ * The problems that `pgcm status` reports. `isLeftover` takes the id of a switchover, and returns true if that
+ * switchover is no longer running.
+ */
 export function statusFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const proxies = [
     ...proxyFindings(facts, isLeftover),
@@ -66,14 +69,14 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
 }
 
 /**
- * Reports what a dead `pgcm failover` has left behind: paused clients, and requests to pause them or to move the
+ * Reports what a dead `pgcm failover` has left behind: paused clients, pause requests, and requests to move the
  * primary. `pgcm cleanup` removes all of this.
  */
 export function leftovers(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   return [...leftoverPauses(facts, isLeftover), ...leftoverMoves(facts, isLeftover)];
 }
 
-/** The findings that stop a switchover with these options. */
+/** Returns the findings that block a switchover, taking --force into account. */
 export function refusing(
   findings: readonly Finding[],
   { force }: Pick<CheckOptions, 'force'>,

@@ -42,19 +42,19 @@ export function routeFindings(facts: Facts): readonly Finding[] {
       'wrong-route',
       '',
       text,
-      'wait some seconds, because pgcm supervise corrects this address; if the address stays wrong, see the log of pgcm supervise',
+      'wait a few seconds for pgcm supervise to correct the published address; if the address stays wrong, see the log of pgcm supervise',
     ),
   ];
 }
 
-/** @param ownId the id of this switchover. Its own lock is not reported. */
+/** @param ownId the id of the switchover that runs this check. A lock that it holds itself is not reported. */
 export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[] {
   const found = valueOf(lock);
   if (found === undefined || found.holder?.id === ownId) return [];
   // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor), which uses a longer
   // lease.
   const lease = found.holder === undefined ? '60s' : '10s';
-  const wayOut = `wait until this failover ends; if it has died, its lock expires after ${lease}; to remove the lock now, run: pgcm cleanup`;
+  const wayOut = `wait until that failover ends; if it has died, its lock expires after ${lease}; to remove the lock now, run: pgcm cleanup`;
   return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
 }
 
@@ -91,7 +91,7 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
 const LAST = 10;
 
 /**
- * How long clients waited in the last switchovers. Undefined: no report shows how long clients waited.
+ * How long clients waited in the last switchovers. Returns undefined if there is no suitable report.
  * @param reports newest first
  */
 export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPause | undefined {

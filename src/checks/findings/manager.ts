@@ -51,20 +51,22 @@ function primary(facts: Facts): readonly Finding[] {
   }
   const found = topologyOf(facts)?.primary;
   if (primaries.length === 1 || found?.kind !== 'none') return [];
-  const wayOut = 'the status of the cluster manager shows what prevents a promotion';
+  const wayOut = 'check the status of the cluster manager to see what prevents a promotion';
   return [forbids('no-primary', '', `there is no primary: ${found.why}`, wayOut)];
 }
 
 /**
- * Returns the states of the cluster manager that can hinder a switchover, such as maintenance mode. Merges the reports
- * of all nodes, and removes duplicates.
+ * Returns the conditions in the cluster manager that can get in the way of a switchover, such as maintenance mode.
+ * Merges the reports of all nodes, and removes duplicates.
  */
 export function obstaclesOf({ nodes }: Facts): readonly Obstacle[] {
   const all = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.obstacles ?? []);
   return [...new Map(all.map((obstacle) => [`${obstacle.kind} ${obstacle.text}`, obstacle])).values()];
 }
 
-/** pgcm can move the primary only if the failover API of the primary's node answers. */
+/**
+ * pgcm can move the primary only if it can reach the failover API, served by `pgcm supervise`, on the primary's node.
+ */
 export function primaryApiFindings(facts: Facts): readonly Finding[] {
   const [one, another] = primariesOf(facts);
   if (one === undefined || another !== undefined || primaryNode(facts) !== undefined) return [];
@@ -80,8 +82,8 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * A switchover asks the cluster manager to move the primary, and removes this request at its end. This function reports
- * requests that were not removed, because they would influence which member becomes the primary.
+ * A switchover asks the cluster manager to move the primary, and removes this request when it finishes. This function
+ * reports requests that were not removed, because they would influence which member becomes the primary.
  * @param isLeftover whether the switchover with this id should have removed its request
  */
 export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
@@ -100,8 +102,8 @@ export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean
 }
 
 /**
- * Reports that there is no primary because every member that may be promoted is down. If another program runs
- * PostgreSQL, pgcm does not know these members, and reports nothing.
+ * Reports that there is no primary because every member that may be promoted is down. Reports nothing for a cluster
+ * without an entitlement record, because only that record lists the promotable members.
  */
 export function entitlementFindings(facts: Facts): readonly Finding[] {
   const topology = topologyOf(facts);

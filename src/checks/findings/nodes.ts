@@ -14,8 +14,8 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can ignore that this node is not healthy. This is true for a standby without its own
- * `pgcm supervise`, if only its PostgreSQL is broken. pgcm pauses no clients on such a node, and
+ * Whether a switchover can go ahead although this node is unhealthy. The node must be a standby that `pgcm supervise`
+ * monitors from another host, and PostgreSQL must be its only broken part. pgcm pauses no clients on such a node, and
  * never chooses such a standby as the new primary.
  */
 function isUnneeded({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
@@ -43,7 +43,7 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // `unreachable` tells the caller that a retry may help: a supervise that restarts answers again within a second.
+    // `unreachable` means that a retry may help: after a restart, `pgcm supervise` is back within a second.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
@@ -79,7 +79,7 @@ function health(node: NodeFacts): readonly Finding[] {
 
 function wayOutOfPostgres(message: string): string {
   return /ENOENT|ECONNREFUSED/.test(message)
-    ? 'PostgreSQL does not run on this node: start it through the cluster manager; if the file PGSQL.lock prevents the ' +
+    ? 'PostgreSQL is not running on this node: start it through the cluster manager; if the file PGSQL.lock prevents the ' +
         'start, do not just delete it: docs/troubleshooting.md shows how to bring this node back'
     : 'solve the problem that PostgreSQL reports; docs/manual.md describes the role that supervise needs (postgres-user)';
 }

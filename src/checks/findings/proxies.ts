@@ -34,8 +34,8 @@ function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly F
 }
 
 /**
- * Reports a proxy that finds no primary. If the cluster has a primary, the proxy's host probably cannot reach this
- * primary.
+ * Reports a proxy that cannot find a primary. If the cluster does have one, it is probably unreachable from the proxy's
+ * host.
  */
 function holding({ id, host, hold }: ProxyState): readonly Finding[] {
   if (hold.kind === 'none') return [];
@@ -157,7 +157,7 @@ function nodesWithoutProxy(facts: Facts): readonly {
 }
 
 /**
- * Reports a pause request in etcd, and proxies that are still paused, if their switchover has ended.
+ * Reports what a finished switchover has left behind: its pause request in etcd, and proxies that are still paused.
  * @param isLeftover whether the switchover with this id should have ended its pauses
  */
 export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {

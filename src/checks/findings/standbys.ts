@@ -6,7 +6,7 @@ import { addressOf, primaryNode, valueOf, whyNoApi, type Facts } from '../observ
 import { forbids } from './finding.js';
 
 export interface TargetOptions {
-  /** The member to move the primary to; undefined: any member that is safe. */
+  /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
   readonly to: string | undefined;
   /** The largest replication lag that the new primary may have, in bytes. */
   readonly maxLag: number;
@@ -24,7 +24,7 @@ interface Candidate {
 export function standbyFindings(facts: Facts, options: TargetOptions): readonly Finding[] {
   const primary = primaryNode(facts);
   const inspection = primary && valueOf(primary.inspection);
-  // Other findings report a primary that does not answer.
+  // If the primary's node does not answer, another check reports that.
   if (primary === undefined || inspection?.manager === undefined) return [];
   if (inspection.postgres === undefined) {
     const text = 'PostgreSQL on the primary does not answer, so its standbys are not known';
@@ -68,10 +68,10 @@ function targetFindings(
 
 const waysOut: Readonly<Record<string, string>> = {
   lag: 'wait until this standby has caught up, or raise max-lag',
-  'stale-walsender': 'repair this standby, or end its connection on the primary (pg_terminate_backend)',
+  'stale-walsender': 'repair this standby, or terminate its connection on the primary (pg_terminate_backend)',
   'no-sync-standby':
     'pgcm moves the primary only to a standby that streams and has every commit: repair this standby first',
-  'not-a-candidate': 'choose another member, or change this setting in the cluster manager',
+  'not-a-candidate': 'choose another member, or configure the cluster manager to allow this one',
 };
 
 function problemOf({ name, problems }: Candidate): Finding {
@@ -177,9 +177,9 @@ function staleSenders({ senders }: PostgresInspection): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {
     if (stale === undefined) return [];
     const from = address === undefined ? '' : ` from ${address}`;
-    const text = `the replication connection with this name${from} is stale: ${stale}; in a failover, the old primary would wait for this connection before it stops`;
+    const text = `this replication connection${from} is stale: ${stale}; in a failover, the old primary would wait for this connection before it stops`;
     const wayOut =
-      'repair the server that uses this connection, or end the connection on the primary (pg_terminate_backend)';
+      'repair the server that uses this connection, or terminate the connection on the primary (pg_terminate_backend)';
     return [forbids('stale-walsender', name, text, wayOut)];
   });
 }

@@ -9,7 +9,8 @@ import { notice, overridable } from './finding.js';
 export interface BlockerOptions {
   readonly pauseTimeout: Milliseconds;
   /**
-   * pgcm ends transactions before the pause if they have been open for at least this long. Undefined: pgcm ends none.
+   * Before the pause, pgcm terminates transactions that are at least this old. If this option is undefined, pgcm
+   * terminates none.
    */
   readonly terminateBlockers: Milliseconds | undefined;
 }
@@ -32,11 +33,10 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 }
 
 /**
- * If pgcm cannot log in to PostgreSQL, it cannot run CHECKPOINT before the pause. So clients wait for the checkpoint
- * that PostgreSQL makes when it stops. This checkpoint writes about as much data as was written to WAL since the last
- * checkpoint. Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most clients tolerate
- * such a wait. If more than 1 GB was written to WAL, clients may have to wait too long, so the switchover needs
- * --force.
+ * If pgcm cannot log in to PostgreSQL, it cannot run CHECKPOINT before the pause. So clients wait for a longer shutdown
+ * checkpoint. Its size is roughly the amount of WAL written since the previous checkpoint. Writing 1 GB took 1.4 s on a
+ * fast disk, and takes about ten seconds on a slow disk. Most clients tolerate such a wait. Above 1 GB of WAL, the wait
+ * might be too long, so the switchover needs --force.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 

@@ -13,7 +13,7 @@ export function columns(heads: readonly string[], rows: readonly (readonly strin
   );
 }
 
-/** The text on one line, without control characters, and with at most 400 characters. */
+/** Returns the text as a single line without control characters, truncated to 400 characters. */
 export function plain(text: string): string {
   const line = oneLine(text.slice(0, 1_000));
   return line.length > 400 ? `${line.slice(0, 397)}...` : line;

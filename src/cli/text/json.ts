@@ -20,8 +20,8 @@ import { proxyState, seenProxy } from '../../etcd/stores/proxy-registry.js';
 
 const member = object({
   name: text(256, 'The name of the member in the cluster manager.'),
-  address: text(64, 'The address at which clients reach this member. Empty: not known.'),
-  api: text(256, 'host:port of the failover API of this member. Empty: not known.'),
+  address: text(64, 'The address at which clients reach this member. Empty if not known.'),
+  api: text(256, 'host:port of the failover API of this member. Empty if not known.'),
   role: choice(
     ['primary', 'standby', 'stopped', 'unknown'],
     'The role of this member according to the cluster manager.',
@@ -30,18 +30,18 @@ const member = object({
     ['sync', 'quorum', 'potential', 'async', 'unknown'],
     'Whether commits wait for this standby. The value comes from the primary, or from the cluster manager if the primary does not answer.',
   ),
-  online: flag('Whether the cluster manager reaches this member. Missing: not known.').optional(),
+  online: flag('Whether the cluster manager reaches this member. Missing if not known.').optional(),
   streaming: flag('Whether this standby receives WAL. Missing for a primary, or if not known.').optional(),
   lag_bytes: count(
     'How much WAL this standby has not flushed yet. Missing for a primary, or if not known.',
   ).optional(),
-  timeline: count('The timeline that PostgreSQL on this member reports. Missing: not known.').optional(),
+  timeline: count('The timeline that PostgreSQL on this member reports. Missing if not known.').optional(),
 });
 
 const obstacle = object({
   kind: text(
     64,
-    'A fixed word that programs can compare, such as maintenance. docs/operations.md lists these words.',
+    'A stable identifier for scripts, such as "maintenance". docs/operations.md lists them all.',
   ),
   text: text(2_000, 'What was found, in the words of the cluster manager.'),
   way_out: text(2_000, 'Which command to run, or what to wait for.'),
@@ -55,21 +55,21 @@ export const clusterStatus = new JsonRecord(
     taken_at: date(
       'When the command read this status, according to the clock of the machine that ran the command.',
     ),
-    well: flag('true: nothing is wrong or unknown, and the exit status is 0.'),
+    well: flag('True if nothing is wrong or unknown. The exit status is then 0.'),
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'What an administrator should know, although nothing is wrong.'),
     route: object({
       address: text(64, 'The address of the server to which clients are sent.'),
       revision: revision('The revision of the route in etcd.'),
-      since: date('When the server with this address became the primary. Missing: not known.').optional(),
+      since: date('When the server with this address became the primary. Missing if not known.').optional(),
     })
       .optional()
       .meta({
         description: 'The published address of the primary. Missing if etcd has none, or if not known.',
       }),
     members: list(member, 100, 'The members of the cluster.'),
-    proxies: list(proxyState.schema, 10_000, 'The registered proxies. Missing: not known.').optional(),
+    proxies: list(proxyState.schema, 10_000, 'The registered proxies. Missing if not known.').optional(),
     vanished: list(
       seenProxy.schema,
       10_000,
@@ -89,7 +89,7 @@ export const clusterStatus = new JsonRecord(
     moves: list(
       text(128, ''),
       100,
-      'The ids of switchovers whose request to move the primary is still in the cluster manager. Missing: not known.',
+      'The ids of switchovers whose request to move the primary is still in the cluster manager. Missing if not known.',
     ).optional(),
     entitled: list(
       text(256, ''),
@@ -99,10 +99,10 @@ export const clusterStatus = new JsonRecord(
     doing: list(
       object({
         member: text(256, 'The name of the member.'),
-        text: text(1_000, 'What pgcm does or waits for.'),
+        text: text(1_000, 'What pgcm is doing or waiting for.'),
       }),
       100,
-      'What pgcm does with the PostgreSQL of each member. Empty unless cluster-manager is native.',
+      'What pgcm is doing with PostgreSQL on each member. Empty unless this is a native cluster.',
     ),
     obstacles: list(
       obstacle,
@@ -120,7 +120,7 @@ export const clusterStatus = new JsonRecord(
     history: list(
       switchoverReport.schema,
       5,
-      'The last switchovers, the newest first. Missing: not known.',
+      'The last switchovers, the newest first. Missing if not known.',
     ).optional(),
   }),
 );
@@ -141,7 +141,7 @@ export const history = new JsonRecord(
   200_000_000,
   object({
     reports: list(switchoverReport.schema, 100, 'The reports, the newest first.'),
-    problems: list(text(2_000, ''), 100, 'One text for each report in etcd that could not be read.'),
+    problems: list(text(2_000, ''), 100, 'One message for each report in etcd that could not be read.'),
   }),
 );
 
@@ -155,8 +155,8 @@ export const switchoverPlan = new JsonRecord(
   1_400_000,
   object({
     status: exitStatus('The exit status: 3 if the failover would be refused, otherwise 0.'),
-    from: text(256, 'The primary. Missing: not known.').optional(),
-    to: text(256, 'The member that would be promoted. Missing: none.').optional(),
+    from: text(256, 'The primary. Missing if not known.').optional(),
+    to: text(256, 'The member that would be promoted. Missing if there is none.').optional(),
     steps: list(
       object({
         name: text(64, 'The name of the step, as in the log.'),

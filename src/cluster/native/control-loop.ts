@@ -61,7 +61,7 @@ export class ControlLoop implements Service {
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
-  /** True if this member is the primary that etcd names, or streams from a working primary. */
+  /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isCalm = false;
   #local: LocalView = {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
@@ -216,7 +216,7 @@ export class ControlLoop implements Service {
     }
   }
 
-  /** pg_rewind needs a PostgreSQL that was stopped cleanly. */
+  /** Repairs this member with pg_rewind or a full copy. Stops PostgreSQL cleanly first, as pg_rewind requires. */
   async #repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy } = observer.stream;
@@ -226,7 +226,11 @@ export class ControlLoop implements Service {
     if (needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
     try {
       await this.#takingLong(server.rewind(upstreamOf(shared, primary), signal));
-      log.info(events.nativeRepaired, { primary, why }, `pg_rewind has repaired this: ${why}`);
+      log.info(
+        events.nativeRepaired,
+        { primary, why },
+        `pg_rewind has repaired the following problem: ${why}`,
+      );
     } catch (error) {
       if (!hasCode(error, 'refused') || !allowed.copy) throw error;
       const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
@@ -270,8 +274,8 @@ export class ControlLoop implements Service {
     this.#problem = text;
     this.#report(this.#local, text);
     if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
-    // A failed attempt can itself change keys in etcd, such as the report of this member. Such a change would wake the
-    // loop at once. So this wait ignores changes.
+    // A failed attempt can itself change keys in etcd, such as this member's status report. Use a plain sleep here, so
+    // that such a change does not wake the loop and cut the backoff short.
     await sleep(delay, signal);
   }
 }

@@ -19,9 +19,9 @@ export interface CreateOptions {
 type Data = Pick<Entitlement, 'system' | 'timeline'> & { readonly position: bigint };
 
 /**
- * Creates a cluster. If this member has no database, the function creates one. Then it writes a record to etcd, which
- * names the primary and the members that may be promoted. From then on, `pgcm supervise` on this host runs PostgreSQL,
- * and other members copy the data.
+ * Creates a cluster. If this member has no database, the function creates one. Then it writes the entitlement record to
+ * etcd. This record names the primary and the members that may be promoted. From then on, `pgcm supervise` on this host
+ * runs PostgreSQL, and other members copy the data.
  *
  * @throws PgcmError `refused` with the reason and what to do
  */
@@ -81,7 +81,8 @@ async function ownData(
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }
   switch (state.kind) {
-    // `server.create()` refuses an incomplete data directory, unless an interrupted `pgcm create` has left it.
+    // `server.create()` refuses an incomplete data directory, unless it was left behind by an interrupted `pgcm
+    // create`.
     case 'unfinished':
     case 'empty': {
       say(`creating a database in ${dataDirectory}`);
@@ -99,7 +100,7 @@ async function ownData(
     }
     default:
       throw refused(
-        `PostgreSQL in ${dataDirectory} does not run (${state.kind}). To take over its database, start it first. ` +
+        `PostgreSQL in ${dataDirectory} is not running (${state.kind}). To take over its database, start it first. ` +
           'To create a new database, choose an empty folder as postgres-data-dir',
       );
   }

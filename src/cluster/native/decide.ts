@@ -3,15 +3,16 @@ export interface View {
   /** An administrator has run `pgcm maintenance on`. */
   readonly maintenance: boolean;
   /**
-   * The state of the record in etcd, which names the primary and the members that may be promoted. `unreadable`: etcd
-   * does not answer. `missing`: this member has never seen a record. `untrusted`: the record is lost or damaged, it
-   * belongs to another cluster, or this member has seen a newer record. In the last case, etcd was probably restored
-   * from a backup.
+   * The state of the entitlement record ("the record") in etcd, which names the primary and the members that may be
+   * promoted. `unreadable`: etcd does not answer. `missing`: this member has never seen a record. `untrusted`: the
+   * record is lost or damaged, it belongs to another cluster, or this member has seen a newer record. In the last case,
+   * etcd was probably restored from a backup.
    */
   readonly record: 'good' | 'unreadable' | 'missing' | 'untrusted';
   /**
-   * The PostgreSQL of this member. `empty`: there is no data yet. `vanished`: there was data, and now the directory is
-   * empty. `foreign`: the data belongs to another cluster. `unfinished`: a copy or a rewind was interrupted. `remains`:
+   * The state of the local PostgreSQL. `empty`: there is no data yet. `vanished`: there was data, and now the directory
+   * is empty. `foreign`: the data belongs to another cluster. `unfinished`: a copy or a rewind was interrupted.
+   * `remains`:
    * the postmaster is gone, but other processes still use the data. `starting`: PostgreSQL accepts no connections yet.
    */
   readonly local:
@@ -27,8 +28,8 @@ export interface View {
   /** The record names this member as the primary, and PostgreSQL here is on the timeline in the record. */
   readonly isConfirmed: boolean;
   /**
-   * This member is a primary that has heard nothing from etcd for isolation-timeout. In addition, a standby that may be
-   * promoted does not stream from this member. So that standby may already be the new primary.
+   * True if this primary might have been replaced without knowing it: etcd has been unreachable for
+   * `isolation-timeout`, and at least one promotable standby is not streaming from this primary.
    */
   readonly isCutOff: boolean;
   /** The state of the primary according to this member. `works`: it accepts writes on the timeline in the record. */
@@ -151,7 +152,7 @@ export const decisions = [
     name: 'starting',
     when: { local: 'starting' },
     action: 'wait',
-    why: 'PostgreSQL replays WAL, and accepts no connections yet',
+    why: 'PostgreSQL is replaying WAL and does not accept connections yet',
   },
   {
     name: 'differs',

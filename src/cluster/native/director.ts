@@ -19,15 +19,15 @@ export interface DirectedParts {
  * promoted.
  */
 export interface Director {
-  /** How this member may be repaired if it has WAL that the primary never had. */
+  /** Which repairs are allowed if this member has diverged from the primary: pg_rewind, a full copy, or both. */
   readonly repairs: { readonly rewind: boolean; readonly copy: boolean };
 
-  /** Replaces the decisions of the native cluster manager. */
+  /** Decides what this member does next, in place of the native cluster manager's own rules. */
   decide(view: View): Decision;
 
   /**
    * Called after each check of the local PostgreSQL.
-   * @param problem why the last action has failed
+   * @param problem the error message if the control loop's last action failed
    */
   onReport(local: LocalView, doing: string, problem: string | undefined): void;
 

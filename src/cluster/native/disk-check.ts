@@ -6,19 +6,22 @@ import type { Service } from '../../util/service-group.js';
 
 export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
-  /** hang-timeout */
+  /** How long a write may take before the disk counts as hung (the `hang-timeout` option). */
   readonly hang: Milliseconds;
-  /** This member is the primary, according to the status that it has published in etcd. */
+  /** Whether this member is the primary, according to the status that it has published in etcd. */
   readonly isPrimary: () => boolean;
-  /** A switchover was requested, and has not ended yet. */
+  /** Whether a switchover is pending or in progress. */
   readonly isMoving: () => boolean;
-  /** Called when `hangs` has changed. */
+  /** Called when `DiskCheck.hangs` changes. */
   readonly onChange: () => void;
 }
 
 const INTERVAL: Milliseconds = 1_000;
 
-/** A primary whose disk hangs still accepts connections. So this check writes something to the disk. */
+/**
+ * Detects a hung disk on the primary by writing to it. A connection test is not enough, because PostgreSQL still
+ * accepts connections while its disk is hung.
+ */
 export class DiskCheck implements Service {
   readonly name = 'checking the disk';
   readonly #options: DiskCheckOptions;
@@ -28,7 +31,7 @@ export class DiskCheck implements Service {
     this.#options = options;
   }
 
-  /** The disk of this primary did not complete a write within hang-timeout. */
+  /** True if the last test write did not complete within hang-timeout. */
   get hangs(): boolean {
     return this.#hangs;
   }
@@ -36,8 +39,8 @@ export class DiskCheck implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { hang, local, isPrimary, isMoving, onChange } = this.#options;
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
-      // Skip the check during a switchover. It writes WAL that the new primary might not receive. Then the old primary
-      // would need pg_rewind.
+      // Skip the check during a switchover. The test write generates WAL that the new primary might not receive. Then
+      // the old primary would need pg_rewind.
       if (isMoving()) continue;
       const hangs =
         (isPrimary() || this.#hangs) &&

@@ -10,9 +10,9 @@ export interface EtcdLeaderOptions {
   readonly member: string;
   /** The current PostgreSQL primary, according to etcd. */
   readonly primary: () => { readonly name: string; readonly address: Address | undefined } | undefined;
-  /** Chooses the etcd member for pgcm's requests. Avoids the host of the PostgreSQL primary (`primary`). */
+  /** Chooses which etcd member pgcm sends its requests to, avoiding the one on the PostgreSQL primary's host. */
   readonly chooseEtcdMember: (primary: Address | undefined, signal: AbortSignal) => Promise<void>;
-  /** Makes another host the leader of etcd, if this host is the leader. @returns the name of the new leader */
+  /** If this host is the etcd leader, transfers leadership to another host. @returns the name of the new leader */
   readonly leadElsewhere: (signal: AbortSignal) => Promise<string | undefined>;
   readonly log: Log;
 }
@@ -20,9 +20,9 @@ export interface EtcdLeaderOptions {
 const INTERVAL: Milliseconds = 5_000;
 
 /**
- * If the host of the primary is lost, a promotion needs etcd immediately. So the leader of etcd should be on another
- * host. Otherwise the promotion would have to wait until etcd has elected a new leader. For the same reason, pgcm
- * should not send its requests to the etcd member on the host of the primary.
+ * Keeps the etcd leader off the PostgreSQL primary's host. If both were lost together, pgcm could not promote a standby
+ * until etcd had elected a new leader. pgcm also avoids sending its requests to the etcd member on that host, because
+ * it would go down with the primary.
  */
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';

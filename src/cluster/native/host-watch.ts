@@ -3,15 +3,16 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
 
-/** The host and TCP port to which pgcm connects, to check that this host is alive. */
+/** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface Watched {
   readonly host: string;
   readonly port: number;
 }
 
 /**
- * `answers`: a program accepts connections on this port. `refuses`: the host is up, but no program uses the port.
- * `silent`: the host has not answered for `silence-timeout`. `unknown`: not watched for long enough yet.
+ * `answers`: a program accepts connections on this port. `refuses`: the host is up, but nothing listens on the port.
+ * `silent`: the host has not answered for `silence-timeout`. `unknown`: pgcm has not watched the host long enough to
+ * tell.
  */
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 
@@ -22,8 +23,8 @@ const INTERVAL: Milliseconds = 100;
 const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. Before the full timeout expires,
- * pgcm can ask the primary through etcd whether it is alive (see second-opinion.ts).
+ * A host counts as quiet after this fraction of silence-timeout without an answer. If it is the primary's host, this
+ * early warning gives pgcm time to ask it through etcd whether it is alive (see second-opinion.ts).
  */
 const QUIET = 0.4;
 
@@ -31,9 +32,9 @@ const QUIET = 0.4;
 const FROZEN: Milliseconds = 5_000;
 
 /**
- * Connects to a port of another host again and again. The kernel of that host answers, even if its programs are busy.
- * So silence means that the host or the network is down. Several attempts run at the same time, because a single packet
- * can get lost.
+ * Monitors another host by repeatedly connecting to one of its TCP ports. The kernel of that host answers, even if its
+ * programs are busy. So silence means that the host or the network is down. The attempts overlap, so that one lost
+ * packet does not make the host look dead.
  */
 export class HostWatch {
   readonly #silence: Milliseconds;
@@ -49,7 +50,7 @@ export class HostWatch {
   /**
    * @param silence the value of silence-timeout
    * @param onChange called when `state` has changed
-   * @param onFrozen called when this process runs again, after it did not run for some seconds
+   * @param onFrozen called when this process resumes after being frozen for several seconds
    */
   constructor(silence: Milliseconds, onChange: () => void, onFrozen: (span: Milliseconds) => void) {
     this.#silence = silence;
@@ -61,12 +62,12 @@ export class HostWatch {
     return this.#state;
   }
 
-  /** The host has not answered for a moment. If this goes on, it will be `silent`. */
+  /** Whether the host has stopped answering. This is an early warning that `state` may become `silent`. */
   get isQuiet(): boolean {
     return this.#isQuiet;
   }
 
-  /** @param target undefined: watch nothing */
+  /** @param target the host to watch, or undefined to stop watching */
   watch(target: Watched | undefined): void {
     if (target?.host === this.#target?.host && target?.port === this.#target?.port) return;
     this.#target = target;

@@ -1,13 +1,17 @@
 import { requireRecord, type EntitlementReading, type EntitlementStore } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 
-/** How often to try the write to etcd. It fails if another member changes the key at the same time, which is rare. */
+/**
+ * The maximum number of attempts to write to etcd. An attempt fails if another member changes the key at the same time,
+ * which is rare.
+ */
 const ATTEMPTS = 20;
 
 /**
  * A record in etcd lists the members that may be promoted. This function removes this member from the list. Call it
  * before pg_rewind or pg_basebackup changes the data. It writes the record even if this member is not listed, because a
- * write that adds this member may still be on its way to etcd. The new revision makes that write fail.
+ * write that adds this member may still be on its way to etcd. Writing the record changes its revision, so the delayed
+ * write fails its compare-and-swap.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(
@@ -32,6 +36,6 @@ export async function leaveRecord(
   }
   throw new PgcmError(
     'unavailable',
-    `${member} could not remove itself from the record in etcd, because other members write it all the time`,
+    `${member} could not remove itself from the record in etcd, because other members keep changing the record`,
   );
 }

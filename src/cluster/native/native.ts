@@ -32,10 +32,10 @@ import { SharedState, type SharedStateOptions } from './shared.js';
 import { viewOf } from './topology.js';
 
 export interface NativeOptions {
-  /** This member, as it appears in the list in etcd. */
+  /** This member, as it appears in the member list in etcd. */
   readonly self: ListedMember;
   readonly server: Server;
-  /** @param onEnd called when PostgreSQL has closed the connection, because it stops or has died */
+  /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly replication: ReplicationControl;
   readonly record: EntitlementStore;
@@ -45,10 +45,10 @@ export interface NativeOptions {
   readonly heardAt: SharedStateOptions['heardAt'];
   readonly chooseEtcdMember: EtcdLeaderOptions['chooseEtcdMember'];
   readonly leadElsewhere: EtcdLeaderOptions['leadElsewhere'];
-  /** The URLs of the members of etcd that do not answer. This call works even if etcd has no quorum. */
+  /** Returns the URLs of unresponsive etcd members. This call works even if etcd has no quorum. */
   readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
   readonly ask: PeersOptions['ask'];
-  /** postgres-data-dir, for messages. */
+  /** The value of postgres-data-dir. Used only in messages. */
   readonly dataDirectory: string;
   readonly silence: Milliseconds;
   readonly hang: Milliseconds;
@@ -61,15 +61,15 @@ export interface NativeOptions {
   readonly log: Log;
 }
 
-/** While nothing changes, `follow` reports the state of the cluster again after this time. */
+/** How often `follow()` reports the cluster state when nothing changes. */
 const REPEAT: Milliseconds = 1_000;
 
-/** Changes that come within this time are reported together, because many of them come during a promotion. */
+/** `follow()` batches changes for this long, because a promotion causes a burst of them. */
 const TOGETHER: Milliseconds = 50;
 
 /**
- * During a switchover to another member, changes are collected for this longer time. This does not delay clients,
- * because the new primary writes its own address to etcd.
+ * During a switchover to another member, `follow()` batches changes for this long instead. That does not delay clients:
+ * the new primary publishes its own address in etcd, without waiting for this member.
  */
 const LATER: Milliseconds = 500;
 
@@ -77,10 +77,13 @@ const NOTHING = { members: [], reports: [] };
 
 const RETRY = { min: 500, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** How often to check whether a promotion has ended. */
+/** How often to check whether a promotion is still in progress. */
 const CLAIM_ENDS: Milliseconds = 50;
 
-/** pgcm runs PostgreSQL itself. The members coordinate through etcd. docs/native.md explains how. */
+/**
+ * The cluster manager for native clusters, in which pgcm itself runs PostgreSQL. The members coordinate through etcd.
+ * docs/native.md explains how.
+ */
 export class Native implements ClusterManager {
   readonly name = 'native';
   readonly maxSilence: Milliseconds = 3 * REPEAT;
@@ -90,7 +93,7 @@ export class Native implements ClusterManager {
   readonly #changed = new Latest(0);
   readonly #observer: Observer;
   #onPromotion: () => void = () => undefined;
-  /** This member belongs to the cluster, and could not reach etcd since pgcm was started. */
+  /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
   #startsWithoutEtcd = false;
 
   constructor(options: NativeOptions) {
@@ -138,7 +141,8 @@ export class Native implements ClusterManager {
     });
     const promotion: PromotionOptions = {
       ...{ member, store: record, server, replication, strict: options.strict },
-      // Skip the primary if its host is unreachable, because waiting for its answer would delay the promotion.
+      // Ask the members which entitlement record they saw last. Skip the primary if its host is unreachable, because
+      // waiting for its answer would delay the promotion.
       seen: (signal) => peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined),
       latest: () => shared.record,
       onPromoted: () => this.#onPromotion(),
@@ -214,7 +218,8 @@ export class Native implements ClusterManager {
   }
 
   hint(): void {
-    // A hint changes how often a cluster manager is polled. This one uses etcd watches, and does not poll.
+    // A hint changes how often a cluster manager is polled. The native manager uses etcd watches instead, so it ignores
+    // hints.
   }
 
   async inspect(signal: AbortSignal): Promise<ManagerInspection> {
@@ -235,14 +240,15 @@ export class Native implements ClusterManager {
 
   async switchover(to: string, id: string, signal: AbortSignal): Promise<void> {
     const { trusted } = this.#shared;
-    if (trusted === undefined) throw new PgcmError('unavailable', 'the record in etcd is not known');
+    if (trusted === undefined)
+      throw new PgcmError('unavailable', 'this member has no usable entitlement record');
     const { primary: from, timeline } = trusted;
     await this.#options.coordination.requestMove({ id, from, timeline, to }, signal);
   }
 
   /**
-   * Deletes the switchover request in etcd, so that it cannot cause a promotion any more. Waits for a promotion that
-   * has already begun.
+   * Deletes the switchover request in etcd, so that it cannot cause a promotion any more. If a promotion has already
+   * begun, waits for it to finish.
    */
   async cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
     const { coordination, record } = this.#options;
@@ -258,11 +264,11 @@ export class Native implements ClusterManager {
     return (await this.#options.coordination.read(signal)).moves.map(({ id }) => id);
   }
 
-  /** Starts nothing, because the control loop turns an old primary into a standby by itself. */
+  /** No action is needed here: the control loop automatically turns an old primary into a standby. */
   rejoin(): Promise<void> {
     const { name } = this.#options.self;
     if (this.#shared.trusted?.primary !== name) return Promise.resolve();
-    return Promise.reject(new PgcmError('refused', `${name} is the primary, and does not become a standby`));
+    return Promise.reject(new PgcmError('refused', `${name} is the primary, and cannot rejoin as a standby`));
   }
 
   rejoinCommands(): Promise<readonly string[]> {
@@ -295,7 +301,7 @@ export class Native implements ClusterManager {
     if (!signal.aborted) await Promise.all([this.#shared.run(signal), registration.run(signal)]);
   }
 
-  /** Repeats `work` until it succeeds, or until the signal is aborted. Logs each problem once. */
+  /** Retries `work` until it succeeds, or until the signal is aborted. Logs each problem once. */
   async #untilDone(
     work: (signal: AbortSignal) => Promise<void>,
     signal: AbortSignal,
@@ -310,8 +316,9 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Starts the control loop only after this member has read etcd, because maintenance may be on. If etcd does not
-   * answer, the loop starts anyway, because it is always safe to start PostgreSQL as a standby.
+   * Waits for the cluster state from etcd before starting the control loop, because the loop must not touch PostgreSQL
+   * in maintenance mode. If etcd does not answer, the loop starts anyway, because it is always safe to start PostgreSQL
+   * as a standby.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {

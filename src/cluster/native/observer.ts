@@ -19,46 +19,46 @@ export interface ObserverOptions {
   readonly local: Pick<LocalRoles, 'read'>;
   readonly host: Pick<HostWatch, 'watch' | 'state'>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
-  /** Whether all these standbys stream from this member. */
+  /** Whether all the given standbys stream from this member. */
   readonly allStream: (standbys: readonly string[], signal: AbortSignal) => Promise<boolean>;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
-  /** isolation-timeout */
+  /** The option isolation-timeout. */
   readonly isolation: Milliseconds;
-  /** hang-timeout */
+  /** The option hang-timeout. */
   readonly hang: Milliseconds;
-  /** postgres-data-dir, for messages. */
+  /** The option postgres-data-dir. It is used only in messages. */
   readonly dataDirectory: string;
 }
 
 /** A member reports this state if its PostgreSQL has not answered since pgcm was started. */
 export const UNKNOWN = 'unknown';
 
-/** What the PostgreSQL of this member does. */
+/** The state of this member's PostgreSQL. */
 export interface LocalView {
   readonly state: View['local'];
   /** The timeline of this primary, or 0 if this member is not a primary. */
   readonly timeline: number;
   readonly streams: boolean;
-  /** The WAL position of this standby. 0: not known, or this member is not a standby. */
+  /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
   /**
-   * Whether pgcm knows the state. If PostgreSQL has not answered since pgcm was started, it may be the primary, so the
-   * state is not known. After hang-timeout, pgcm assumes that PostgreSQL is still starting.
+   * False while PostgreSQL is running but has not answered yet, so it could be either a primary or a standby. After
+   * hang-timeout without an answer, this becomes true, and the state counts as 'starting'.
    */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
   readonly advice?: string;
 }
 
-/** If several standbys may be promoted, they try one after the other. This is the delay between their attempts. */
+/** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
 const NEXT_IN_LINE: Milliseconds = 300;
 
 const CONNECT: Milliseconds = 500;
 
 /**
- * pgcm warns if the clocks of a standby and the primary differ by at least this much. After a host was frozen, the
- * clocks also seem to differ, but only until PostgreSQL closes the old replication connection.
+ * pgcm warns if the clock skew between a standby and the primary reaches this value. A host that was frozen can cause a
+ * false reading, which lasts until PostgreSQL closes the old replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -66,24 +66,27 @@ const MINUTE: Milliseconds = 60_000;
 export class Observer {
   readonly #options: ObserverOptions;
   readonly stream: StreamCheck;
-  /** The last answer of the running PostgreSQL. A primary that does not answer for a moment is still the primary. */
+  /** PostgreSQL's last answer. It is kept so that a briefly unresponsive primary still counts as the primary. */
   #answered: LocalView | undefined;
-  /** When PostgreSQL stopped answering. Undefined: it answers, it does not run, or it says that it is starting. */
+  /**
+   * When PostgreSQL stopped answering. The value is undefined while PostgreSQL is responsive, stopped or starting up.
+   */
   unansweredSince: Milliseconds | undefined;
   /** When this standby last streamed. */
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
   /**
-   * Whether this member can be sure who the primary is. This is always true while etcd answers. Without etcd, a primary
-   * is sure if all promotable standbys stream from it. A standby is sure if it streams from the primary.
+   * Whether this member can be sure who the primary is. This is always true while etcd answers. While etcd is
+   * unreachable, a primary is sure if all promotable standbys stream from it. A standby is sure if it streams from the
+   * primary.
    */
   isSure = true;
   /**
-   * pg_rewind failed before it changed any data. A new copy of the primary could destroy changes that exist only on
-   * this member.
+   * True if pg_rewind failed before it changed any data. Rebuilding this member from the primary could then destroy
+   * changes that exist only on this member.
    */
   hasOwnChanges = false;
-  /** PostgreSQL answered the last query. */
+  /** Whether PostgreSQL answered the last query. */
   get acceptsQueries(): boolean {
     return this.#answered !== undefined && this.unansweredSince === undefined;
   }
@@ -98,8 +101,8 @@ export class Observer {
     const found = await this.#lookLocally(signal);
     const record = shared.trusted;
     const { local, role } = found;
-    // `isClaimed`: a standby has reserved the next promotion. Read it only once, because the reservation can expire
-    // while this method runs.
+    // `isClaimed` means that a standby has reserved the next promotion. Read the flag only once, because the
+    // reservation can expire while this method runs.
     const { isClaimed } = shared;
     const primary = await this.#primary(record, local.state, isClaimed, signal);
     this.isSure =
@@ -139,7 +142,7 @@ export class Observer {
     const { shared } = this.#options;
     const isMember = shared.seen !== undefined;
     if (!isMember && shared.record?.kind !== 'record') return 'missing';
-    // Until `coordination` has been read from etcd, pgcm does not know whether maintenance is on.
+    // Until `coordination` has been read from etcd, pgcm does not know whether maintenance mode is on.
     const isKnown = shared.record !== undefined && shared.coordination !== undefined;
     if (!isKnown || !shared.hearsEtcd) return 'unreadable';
     if (shared.record.kind === 'missing') return 'untrusted';
@@ -180,8 +183,8 @@ export class Observer {
       return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
     }
     const lost = state.kind === 'empty' ? state.lost : undefined;
-    // The data directory may have been emptied. If its data belonged to another cluster, assume that an administrator
-    // has removed it on purpose.
+    // `lost` is set if the data directory is empty but used to hold data. If that data belonged to another cluster,
+    // assume that an administrator removed it on purpose.
     return lost !== undefined && lost.systemIdentifier === this.#system
       ? { ...only('vanished'), advice: lost.advice }
       : only(state.kind);
@@ -199,13 +202,13 @@ export class Observer {
     return this.#answered ?? { ...only('starting'), isKnown };
   }
 
-  /** The system identifier of the cluster. Undefined: this member does not belong to a cluster yet. */
+  /** The system identifier of the cluster, or undefined if this member does not belong to a cluster yet. */
   get #system(): string | undefined {
     const { shared } = this.#options;
     return shared.trusted?.system ?? shared.seen?.system;
   }
 
-  /** Why the data belongs to another cluster. Undefined: it belongs to this cluster, or there is no cluster yet. */
+  /** Returns advice for the administrator if the local data belongs to another cluster, and undefined otherwise. */
   #whyForeign(system: string): string | undefined {
     const own = this.#system;
     if (own === undefined || own === system) return undefined;
@@ -234,7 +237,7 @@ export class Observer {
       return state;
     }
     const now = monotonic();
-    // After a failed promotion, the standbys try again in a new order.
+    // Keep resetting the timer during a promotion attempt. If it fails, the standbys take turns again, in a new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
     return now - this.#lostSince >= this.#place(record) * NEXT_IN_LINE ? 'lost' : 'unknown';
   }
@@ -247,19 +250,19 @@ export class Observer {
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
     if (report?.primaryOf === record.timeline) {
-      // If the API port refuses connections, `pgcm supervise` has ended on the primary's host. Its status report in
+      // If the API port refuses connections, `pgcm supervise` has exited on the primary's host. Its status report in
       // etcd may then be outdated, so check the port of PostgreSQL.
       const isAlone = host.state === 'refuses' && listed !== undefined;
       return isAlone && !(await listens(listed.address, listed.port, CONNECT, signal)) ? 'lost' : 'works';
     }
-    // A report from before the promotion says nothing about the new primary.
+    // Ignore a status report that the primary wrote before it was promoted.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
-    // Do not try PostgreSQL's port on an unreachable host. Perhaps only the network between the two hosts has failed.
+    // If the primary's host is unreachable, a failed port check would prove nothing: the network could be at fault.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (!(await listens(listed.address, listed.port, CONNECT, signal))) return 'lost';
-    // The kernel of that host still answers. But the primary counts as frozen if it has no status report in etcd, and
-    // this standby has not streamed for hang-timeout.
+    // The port accepts connections, but that only proves that the kernel is alive. The primary counts as frozen if it
+    // has no status report in etcd, and this standby has not streamed for hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
   }
@@ -295,8 +298,8 @@ function only(state: View['local']): LocalView {
 }
 
 /**
- * If the disk of this member was restored from a backup, acknowledged commits may be missing, although the record in
- * etcd lists this member as promotable. Then its WAL position is lower than the position in the record.
+ * Being listed in the entitlement record is not enough: the member must also have reached the WAL position recorded
+ * there. A member whose disk was restored from a backup can be behind that position, and lack acknowledged commits.
  */
 function isPromotable(record: Entitlement | undefined, member: string, role: LocalRole | undefined): boolean {
   const position = record?.entitled.get(member);

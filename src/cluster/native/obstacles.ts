@@ -12,14 +12,14 @@ export function withoutEtcd(silent: readonly string[]): Obstacle {
   return silent.length === 0
     ? {
         kind,
-        text: 'etcd did not answer in time, although all its members run. Perhaps they cannot agree on a leader',
+        text: 'etcd did not answer in time, although all its members are running. Perhaps they cannot elect a leader',
         wayOut:
-          'look for network problems between the hosts of etcd, and run: etcdctl endpoint status --cluster',
+          'look for network problems between the etcd hosts, and run: etcdctl endpoint status --cluster',
       }
     : {
         kind,
         text: `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.join(', ')}`,
         wayOut:
-          'start these hosts, or run there: systemctl start pgcm-etcd (the service is called etcd if you have set it up yourself)',
+          'start these hosts, or run this command on them: systemctl start pgcm-etcd (the service is called etcd if you have set it up yourself)',
       };
 }

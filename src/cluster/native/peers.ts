@@ -9,18 +9,21 @@ export interface PeersOptions {
   readonly member: string;
   /** The members of the cluster. The list may include this member. */
   readonly members: () => readonly ListedMember[];
-  /** Whether the member `name` has a status report in etcd. If not, its pgcm does not run, or cannot reach etcd. */
+  /** Whether the member `name` has a status report in etcd. If not, its pgcm is down or cannot reach etcd. */
   readonly isRunning: (name: string) => boolean;
   /**
-   * A record in etcd lists the members that may be promoted. Returns the newest version of this record that this member
-   * has seen.
+   * Returns the newest version of the entitlement record that this member has seen. That record is kept in etcd and
+   * lists the members that may be promoted.
    */
   readonly seen: () => SeenRecord | undefined;
   /** Asks another member for the newest record that it has seen. */
   readonly ask: (member: ListedMember, signal: AbortSignal) => Promise<SeenRecord | undefined>;
 }
 
-/** The delay before the first requests. It is short, so that pgcm soon knows which members are down. */
+/**
+ * The delay between startup and the first poll of the other members. It is short, so that pgcm soon knows which are
+ * down.
+ */
 const FIRST: Milliseconds = 1_000;
 const STAY_CONNECTED: Milliseconds = 10_000;
 
@@ -30,7 +33,7 @@ const STAY_CONNECTED: Milliseconds = 10_000;
  */
 const ANSWER: Milliseconds = 1_000;
 
-/** How long to wait for a member that is probably down. Clients may wait during this time. */
+/** How long to wait for a member that is probably down. It is short, because clients may be waiting for a promotion. */
 const ANSWER_OF_DEAD: Milliseconds = 150;
 
 /**
@@ -55,7 +58,7 @@ export class Peers implements Service {
 
   /**
    * Returns the newest record that each member has seen, including this member. Skips members that do not answer.
-   * @param except a member that is not asked, because it would not answer
+   * @param except a member to skip, because the caller knows that it will not answer
    */
   async allSeen(signal: AbortSignal, except?: string): Promise<readonly SeenRecord[]> {
     const { member: self, members, isRunning, seen, ask } = this.#options;

@@ -21,13 +21,13 @@ export interface PromotionOptions {
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
   /**
-   * The record in etcd names the primary and the members that may be promoted. This function returns the newest version
-   * that each reachable member has seen, including this member.
+   * Returns, for this member and every other reachable member, the newest version of the entitlement record that it has
+   * seen. That record in etcd names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
   /** The record as this member has last seen it. */
   readonly latest: () => EntitlementReading | undefined;
-  /** sync-mode=strict: commits wait until a standby streams. */
+  /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
   /** Called when PostgreSQL is promoted, before the promotion is confirmed in the record. */
   readonly onPromoted: () => void;
@@ -58,8 +58,8 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  * If the promotion cannot be confirmed, PostgreSQL is stopped. This loses no acknowledged commit, because all commits
  * since the promotion were still waiting.
  *
- * @param request the request for a switchover. `planned`: another cluster manager has stopped the old primary.
- * Undefined: the primary is lost.
+ * @param request the switchover request. Pass `planned` instead if an external cluster manager has stopped the old
+ * primary, or undefined if the primary was lost.
  * @returns the new timeline, and how long the first three steps took
  */
 export async function becomePrimary(
@@ -88,8 +88,8 @@ export async function becomePrimary(
       );
     }
     const confirmedAt = monotonic();
-    // A session that has ended no longer holds the advisory lock, and cannot remove the barrier. Then `pgcm supervise`
-    // removes it later, when it updates synchronous_standby_names.
+    // A session that has ended no longer holds the advisory lock, and cannot remove the barrier. In that case, `pgcm
+    // supervise` removes the barrier at its next update of synchronous_standby_names.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -140,11 +140,11 @@ interface Claimed {
 }
 
 /**
- * Claims the next timeline. For a switchover, the first attempt uses the record that this member already knows, to save
- * time. If this record is outdated, the attempt fails. Then the second attempt reads the record from etcd.
+ * Claims the next timeline. For a switchover, the first attempt uses a cached copy of the record, to save time. If the
+ * copy is stale, the attempt fails. Then the second attempt reads the record from etcd.
  *
- * If the primary was lost, the record is always read first. Perhaps etcd has lost its leader, too. In that case, etcd
- * answers a read as soon as it has a new leader, but a write that was sent during the election may get lost.
+ * If the primary was lost, the record is always read first, because the same failure may have taken down the etcd
+ * leader. A write that is sent during the leader election may get lost, whereas a read just waits for the new leader.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */
@@ -215,7 +215,8 @@ async function claimWith(
 
 /**
  * Records in etcd that this member is the primary. Another member may have changed the record since the claim, for
- * example to remove itself. This does no harm as long as the record still contains the claim.
+ * example to take itself off the list of promotable members. This does no harm as long as the record still contains the
+ * claim.
  */
 async function confirm(
   { member, store, onWritten }: PromotionOptions,

@@ -9,7 +9,7 @@ export interface ReporterOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
-  /** Whether the disk of this primary hangs. */
+  /** Whether disk I/O hangs on this member. This matters only on the primary. */
   readonly diskHangs: () => boolean;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
@@ -20,7 +20,7 @@ const LONGEST = 1_000;
 /** Writes the status report of this member to etcd. */
 export class Reporter {
   readonly #options: ReporterOptions;
-  /** The latest state that the control loop has reported. */
+  /** The latest state reported by the control loop, which manages the local PostgreSQL. */
   #found: MemberReport | undefined;
   /** How much WAL this member had when it last lost contact with the primary. */
   #position = 0n;

@@ -3,19 +3,19 @@ import type { MemberReport } from '../../domain/coordination.js';
 export interface SecondOpinionOptions {
   /** The name of this member. */
   readonly member: string;
-  /** The reports of all members in etcd. */
+  /** The status reports that the members have written to etcd. */
   readonly reports: () => readonly MemberReport[];
   /** The name of the current primary, according to etcd. */
   readonly primary: () => string | undefined;
-  /** The host of the primary has not answered for a moment. */
+  /** Whether the primary's host has stopped answering this member. */
   readonly isQuiet: () => boolean;
 }
 
 /**
  * If this member cannot reach the host of the primary, perhaps only the network between these two hosts has failed. So
- * this member asks through etcd whether the primary is alive. Each member has a status report in etcd. To ask, this
- * member writes a new number into its own report. To answer, the primary copies this number into its own report. After
- * that, the primary counts as alive as long as its report is in etcd.
+ * this member asks through etcd whether the primary is alive. Each member has a status report in etcd. This member
+ * starts a liveness check by writing a new sequence number into its report. The primary answers by echoing that number
+ * in its own report. After that, the primary counts as alive as long as its report is in etcd.
  */
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;
@@ -27,8 +27,8 @@ export class SecondOpinion {
   }
 
   /**
-   * The number of this member's latest liveness check, or 0 if there was none. The number is never reset, which saves a
-   * write to etcd.
+   * The sequence number of this member's latest liveness check, or 0 if there was none. It is not reset after the
+   * check, because that would cost another write to etcd.
    */
   get question(): number {
     const { isQuiet, reports } = this.#options;
@@ -53,7 +53,10 @@ export class SecondOpinion {
     return !this.isAnswered && this.#isOpen;
   }
 
-  /** The number of the latest liveness check of any other member. The primary replies by copying it to its report. */
+  /**
+   * The highest sequence number among the liveness checks of the other members. The primary replies by copying it to
+   * its report.
+   */
   get answer(): number {
     const { member, reports } = this.#options;
     return Math.max(0, ...reports().map(({ name, asks }) => (name === member ? 0 : asks)));

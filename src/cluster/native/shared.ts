@@ -19,15 +19,15 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
- * The longest time for which a claim is valid. With a claim, a standby reserves the next timeline before its promotion.
- * It writes the claim into the record in etcd, which also names the primary and the members that may be promoted. Each
- * failed claim doubles the time for which the next one is valid.
+ * Before its promotion, a standby reserves the next timeline by writing a claim into the entitlement record in etcd. A
+ * claim has failed if it expires or is replaced before the promotion is complete. Each failure doubles the lifetime of
+ * the next claim, up to this limit.
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
 /**
- * If etcd has not answered for this time, the record counts as unreadable. A working etcd answers more often, because
- * each supervise renews a lease.
+ * If etcd has not answered for this long, the entitlement record counts as unreadable. A healthy etcd is never silent
+ * for so long, because it answers the regular lease renewals of `pgcm supervise`.
  */
 const ETCD_SILENT: Milliseconds = 5_000;
 
@@ -40,7 +40,7 @@ export interface SharedStateOptions {
   readonly coordination: Pick<CoordinationStore, 'follow'>;
   /**
    * Stores the newest record that this member has seen. pgcm uses it to notice that etcd was restored from a backup.
-   * The file is outside the data directory.
+   * It is kept in a file outside the data directory.
    */
   readonly memory: {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
@@ -70,7 +70,7 @@ export class SharedState {
     this.#options = options;
   }
 
-  /** Undefined: not read yet. */
+  /** The entitlement record, or undefined until it has been read from etcd. */
   get record(): EntitlementReading | undefined {
     return this.#record;
   }
@@ -96,7 +96,7 @@ export class SharedState {
       : undefined;
   }
 
-  /** Why the record in etcd must not be used. Undefined: it is fine, or there is none. */
+  /** Why the record in etcd must not be used. Returns undefined if the record is fine or does not exist. */
   get whyUntrusted(): string | undefined {
     if (this.#record?.kind === 'bad') return this.#record.why;
     return this.#record?.kind === 'record' ? whyOlder(this.#record.record, this.#seen) : undefined;
@@ -162,8 +162,8 @@ export class SharedState {
   }
 
   /**
-   * Whether a switchover to another member has just begun. During that time, the control loop of this member pauses,
-   * because its checks and reports would slow down the other members while clients wait.
+   * Whether a switchover to another member has just begun. If so, this member suspends its control loop, because its
+   * checks and reports would slow down the other members while clients wait.
    */
   get clientsWaitForAnother(): boolean {
     const move = this.#coordination?.moves.find(({ to }) => to !== this.#options.member);

@@ -18,8 +18,8 @@ export interface SlotKeeperOptions {
 
 /**
  * Keeps a replication slot for every other member, so that PostgreSQL here keeps the WAL that these members still need.
- * An update of the slots has to ask the primary, which may take long. So it runs in the background, and the control
- * loop still notices if the primary is lost.
+ * Updating the slots requires a query to the primary, which can be slow. The update runs in the background so that it
+ * does not block the control loop, which has to detect a lost primary.
  */
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
@@ -39,7 +39,7 @@ export class SlotKeeper {
     const others = (shared.coordination?.members ?? [])
       .map(({ name }) => name)
       .filter((name) => name !== member);
-    // If there is a new member, do not wait, because it cannot stream before it has a slot.
+    // A new member needs a slot to stream, so a change of members triggers an update immediately.
     const isDue = monotonic() >= this.#dueAt || others.join() !== this.#members;
     if (record === undefined || !isDue || this.#work !== undefined) return;
     this.#dueAt = monotonic() + EVERY;

@@ -14,19 +14,19 @@ export interface StreamCheckOptions {
   readonly onCompared: () => void;
 }
 
-/** A standby that has just connected, or whose primary was just promoted, may need this long until it streams. */
+/** The grace period for a standby to start streaming after it connects, or after its primary is promoted. */
 const STREAMS_SOON: Milliseconds = 1_000;
 const COMPARE_EVERY: Milliseconds = 3_000;
 
 /**
- * Checks whether this standby streams from the current primary. If not, checks whether it needs pg_rewind or a new
- * copy, by comparing it with the primary.
+ * Checks whether this standby streams from the current primary. If not, compares the two servers to find out whether
+ * the standby needs pg_rewind or a new base backup.
  */
 export class StreamCheck {
   readonly #options: StreamCheckOptions;
-  /** The primary in the current configuration of this standby. Undefined: not known since pgcm was started. */
+  /** The primary that this standby is configured to follow. Undefined if pgcm does not know it yet. */
   follows: Upstream | undefined;
-  /** When pgcm first saw that this standby does not stream from the working primary. */
+  /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
   #comparison:
@@ -37,7 +37,7 @@ export class StreamCheck {
     this.#options = options;
   }
 
-  /** Why the last comparison found that this standby cannot stream from the primary. */
+  /** Why this standby cannot stream from the primary, according to the last comparison. */
   get difference(): string {
     const result = this.#comparison?.result;
     return result?.kind === 'differs' ? result.why : '';
@@ -49,13 +49,13 @@ export class StreamCheck {
     return result?.kind === 'differs' && result.needsCopy === true;
   }
 
-  /** Why the last comparison had no result. Undefined: it had a result, or there was no comparison yet. */
+  /** Why the last comparison was inconclusive. Undefined if it had a result, or if none has run yet. */
   get whyUnknown(): string | undefined {
     const result = this.#comparison?.result;
     return result?.kind === 'unknown' ? result.why : undefined;
   }
 
-  /** Call this when PostgreSQL does not run. After its next start, it gets a new grace period (STREAMS_SOON). */
+  /** Call this when PostgreSQL is down. After its next start, it gets a new grace period (STREAMS_SOON). */
   forget(): void {
     this.#silentSince = undefined;
   }
@@ -87,7 +87,7 @@ export class StreamCheck {
     return known?.result.kind === 'differs' ? 'differs' : 'fits';
   }
 
-  /** Starts a comparison, and does not wait for its result. So this member still notices if the primary is lost. */
+  /** Compares in the background, so that a slow comparison does not delay the detection of a lost primary. */
   #compare(upstream: Upstream, timeline: number, signal: AbortSignal): void {
     if (this.#isComparing) return;
     this.#isComparing = true;

@@ -43,7 +43,7 @@ function findPrimary({ record, whyNone, coordination }: Known): PrimaryFinding {
   if (report?.primaryOf === timeline) return { kind: 'one', name: primary };
   const found =
     report === undefined
-      ? 'pgcm there does not run, or cannot reach etcd'
+      ? 'pgcm on that host is down or cannot reach etcd'
       : `the state of its PostgreSQL is: ${report.state}`;
   return { kind: 'none', why: `${primary} was the last primary, and ${found}` };
 }

@@ -6,11 +6,11 @@ export interface Order {
   readonly action: string;
   /** The name of this node in Pacemaker. */
   readonly node: string;
-  /** The name of the resource, without the number of the instance. */
+  /** The name of the resource, without the clone instance suffix, such as ":0". */
   readonly resource: string;
-  /** True for a probe: Pacemaker does not know yet whether PostgreSQL runs here. */
+  /** True for a Pacemaker probe: a one-off monitor action to find out whether PostgreSQL runs here. */
   readonly isProbe: boolean;
-  /** The number of nodes for this resource in the configuration of Pacemaker (clone-max). */
+  /** How many nodes are configured to run this resource (Pacemaker's clone-max). */
   readonly instances: number;
   /** The parameters of the resource. */
   readonly parameters: Readonly<Record<string, string>>;
@@ -26,9 +26,9 @@ export interface Answer {
 const LONGEST = 100_000;
 
 /**
- * Reads a request of the resource agent, and answers it. The request consists of lines: the action, and then the
- * environment variables of the agent as NAME=VALUE. An empty line ends the request. The first line of the answer is the
- * exit status of the agent, and the second line is a text for the log of Pacemaker.
+ * Reads a request from the resource agent, and answers it. The first line of the request is the action. The agent's
+ * environment variables follow, one NAME=VALUE per line. An empty line ends the request. The first line of the answer
+ * is the exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
  * If pgcm stops during an action, it sends no answer. The agent then either retries, or performs the action (monitor or
  * stop) itself. Answering with an error would be worse, because Pacemaker fences the node after a failed stop.

@@ -56,8 +56,7 @@ export class Agent {
   }
 
   /**
-   * Removes the lock file, and the failures that Pacemaker has recorded for this node. Then Pacemaker starts
-   * PostgreSQL.
+   * Deletes the lock file and clears this node's failure history in Pacemaker. Then Pacemaker starts PostgreSQL.
    */
   async rejoin(mon: CrmMon, node: string, signal: AbortSignal): Promise<void> {
     const file = await this.lockFile(mon, signal);
@@ -99,7 +98,7 @@ export class Agent {
 }
 
 /**
- * Finds PostgreSQL in the clone. The clone may contain a group with other resources, such as an address or a file
+ * Finds PostgreSQL in the clone. The clone may contain a group with other resources, such as a virtual IP or a file
  * system.
  */
 function postgresOf(mon: CrmMon): MonInstance | undefined {

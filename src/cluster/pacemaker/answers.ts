@@ -19,8 +19,9 @@ export interface Report extends LocalView {
 }
 
 /**
- * The answer to a monitor action, which asks for the state of PostgreSQL.
- * @param comesBack pgcm will start the stopped PostgreSQL itself, so Pacemaker is not told that it is down
+ * The answer to Pacemaker's `monitor` action, which asks for the state of PostgreSQL.
+ * @param comesBack true if pgcm will restart PostgreSQL itself. In that case, Pacemaker is not told that PostgreSQL is
+ * down.
  */
 export function answerOf(
   { state, timeline, problem }: Report,
@@ -40,7 +41,7 @@ export function answerOf(
   if (record === undefined) return { status: OCF.primary };
   if (record.primary === member && record.timeline === timeline) return { status: OCF.primary };
   const text =
-    `PostgreSQL accepts writes on timeline ${timeline}, and the record in etcd names ${record.primary} ` +
+    `PostgreSQL accepts writes on timeline ${timeline}, but the record in etcd names ${record.primary} ` +
     `on timeline ${record.timeline}`;
   return { status: OCF.failedPrimary, text };
 }

@@ -21,7 +21,7 @@ export interface ClusterConfig {
 
 const READING: Milliseconds = 5_000;
 
-/** Creates the configuration of Pacemaker for pgcm's own resource agent from templates/cluster.TOOL.template. */
+/** Renders the Pacemaker configuration for pgcm's own resource agent. There is one template each for crm and pcs. */
 export async function renderClusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
   const parameters = agentParameters(config);
   const path = packageFile('templates', `cluster.${config['cluster-tool']}.template`);
@@ -63,8 +63,8 @@ interface AgentParameter {
 }
 
 /**
- * The parameters of the resource. The values become part of a shell script and of input for crmsh, so only a few
- * characters are allowed in each value.
+ * The parameters of the resource. The values end up in a shell script or in crmsh input, so they are restricted to safe
+ * characters.
  * @throws PgcmError `usage` with a list of the problems
  */
 function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
@@ -83,7 +83,7 @@ function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
   ];
 }
 
-/** Checks the name of the promotable clone, which is also an XML id. */
+/** Validates the name of the PostgreSQL resource (a promotable clone). Pacemaker uses this name as an XML id. */
 function cloneId(resource: string): string {
   if (/^[A-Za-z_][A-Za-z0-9._-]*$/.test(resource)) return resource;
   const may = 'use letters, digits, dots, dashes and underscores, with a letter first';

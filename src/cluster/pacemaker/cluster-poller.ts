@@ -16,7 +16,7 @@ export interface ClusterPollerOptions {
  * How often pgcm polls Pacemaker:
  *     calm       once per poll interval
  *     expecting  often, because this node is about to be promoted, and pgcm needs a recent view at that moment
- *     settling   most often, because this node was promoted, and clients wait until its address is published
+ *     settling   fastest, because this node was promoted, and clients wait until its address is published
  */
 type Pace = 'calm' | 'expecting' | 'settling';
 
@@ -40,13 +40,13 @@ const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } =
 
 /**
  * If the last result is outdated, pgcm polls again after this delay. The delay lets the proxies switch to the new
- * primary first.
+ * primary before the poll adds load.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 
 /**
- * Polls Pacemaker: often while clients wait, and rarely at other times. Each poll starts a program, which slows down a
- * promotion.
+ * Polls Pacemaker: often while clients wait, and rarely at other times. Each poll runs crm_mon, and that load can slow
+ * down a promotion.
  */
 export class ClusterPoller {
   readonly #options: ClusterPollerOptions;
@@ -95,8 +95,7 @@ export class ClusterPoller {
     while (!signal.aborted) {
       const began = monotonic();
       await this.#poll(onAttempt, signal);
-      // Polls can slow down a promotion. So the time between two polls is at least as long as the last poll took, but
-      // at most one poll interval.
+      // Polls can slow down a promotion. So wait at least as long as the last poll took, capped at the poll interval.
       const took = Math.min(monotonic() - began, this.#options.pollInterval);
       await this.#pause(Math.max(this.#interval(), took), signal);
     }

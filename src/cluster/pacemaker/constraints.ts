@@ -8,15 +8,15 @@ import { PgcmError } from '../../domain/errors.js';
  * of its rules.
  */
 export interface Preference {
-  /** `INFINITY`, `-INFINITY` or a number. `?`: the score is the value of a node attribute. */
+  /** `INFINITY`, `-INFINITY` or a number. It is `?` if the score comes from a node attribute. */
   readonly score: string;
-  /** For example Promoted. Undefined: every role. */
+  /** The role that the score applies to, such as `Promoted`. Undefined if it applies to every role. */
   readonly role: string | undefined;
-  /** The name of the node. Undefined: the preference does not name exactly one node. */
+  /** The name of the node, or undefined if the preference does not name exactly one node. */
   readonly node: string | undefined;
   /**
-   * When the preference expires, in ms since 1970 on the wall clock. Undefined: it never expires, or pgcm cannot parse
-   * the date.
+   * When the preference expires, as a Unix timestamp in ms. Undefined if it never expires, or if pgcm cannot parse the
+   * date.
    */
   readonly end: number | undefined;
 }
@@ -65,7 +65,7 @@ const location = z.object({
   '@node': z.string().optional(),
   '@score': z.string().optional(),
   rule: z.array(rule).default([]),
-  // The parser turns an empty element into an empty text.
+  // The parser turns an empty element into an empty string.
   resource_set: z.array(resourceSet.or(z.literal(''))).default([]),
 });
 const document = z.object({
@@ -120,7 +120,7 @@ function toConstraint(element: z.output<typeof location>): LocationConstraint {
   };
 }
 
-/** A rule without a role has the role of its constraint. */
+/** A rule that sets no role inherits the role of its constraint. */
 function toPreference(of: Rule, role: string | undefined): Preference {
   const all = of['@boolean-op'] !== 'or';
   const node = of.expression.find((e) => e['@attribute'] === '#uname' && e['@operation'] === 'eq');

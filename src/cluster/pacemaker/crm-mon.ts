@@ -52,7 +52,7 @@ const clone = z.looseObject({ '@id': z.string(), '@managed': flag.default(true) 
 
 /**
  * The parts of crm_mon's XML that pgcm reads. Pacemaker's file api-result.rng describes the whole XML. The parser
- * converts an empty element to an empty text.
+ * converts an empty element to an empty string.
  */
 const result = z.object({
   'pacemaker-result': z.object({
@@ -79,7 +79,7 @@ const result = z.object({
   }),
 });
 
-/** What crm_mon printed about the cluster and about the clone of PostgreSQL. */
+/** The parsed output of crm_mon. The "clone" is the Pacemaker resource that runs PostgreSQL on each node. */
 export interface CrmMon {
   readonly summary: z.output<typeof result>['pacemaker-result']['summary'];
   readonly nodes: readonly MonNode[];
@@ -121,11 +121,11 @@ export function readCrmMon(xml: string, resource: string): CrmMon {
 }
 
 function parseXml(xml: string): z.output<typeof result> {
-  // Refuse truncated output. The parser would accept it as a smaller cluster.
+  // Refuse truncated output. The parser would accept it, and part of the cluster would silently be missing.
   if (!/<\/pacemaker-result>\s*$/.test(xml)) {
     throw new PgcmError(
       'invalid-answer',
-      `crm_mon printed no complete XML. ${xml === '' ? 'The output is empty' : `The output ends with ${quote(xml.trim().slice(-80))}`}`,
+      `crm_mon printed incomplete or invalid XML. ${xml === '' ? 'The output is empty' : `The output ends with ${quote(xml.trim().slice(-80))}`}`,
     );
   }
   let document: unknown;
@@ -156,7 +156,7 @@ function cloneOf(clones: readonly z.output<typeof clone>[], resource: string): z
   return found;
 }
 
-/** The instances of the clone. The clone contains PostgreSQL alone, or a group of resources with PostgreSQL. */
+/** The instances of the clone. The clone contains either just PostgreSQL, or a resource group that includes it. */
 function instancesOf(of: z.output<typeof clone>): readonly MonInstance[] {
   const found: MonInstance[] = [];
   const collect = (element: Readonly<Record<string, unknown>>): void => {
@@ -182,7 +182,7 @@ export interface PacemakerTopology extends Topology {
   readonly nodeIds: ReadonlyMap<string, string>;
 }
 
-/** Reads the output of `crm_mon -1 --output-as=xml`. @throws PgcmError like readCrmMon */
+/** Reads the output of `crm_mon -1 --output-as=xml`. Throws the same errors as readCrmMon(). */
 export function parseCrmMon(xml: string, resource: string): PacemakerTopology {
   return topologyOf(readCrmMon(xml, resource), resource);
 }
@@ -223,7 +223,8 @@ function roleOf(instances: readonly MonInstance[]): Role {
 
 /**
  * The resource agent sets the attribute `<primitive>-data-status` on each node: LATEST on the primary, and
- * STREAMING|SYNC, STREAMING|POTENTIAL, STREAMING|ASYNC or DISCONNECT on a standby.
+ * STREAMING|SYNC, STREAMING|POTENTIAL, STREAMING|ASYNC or DISCONNECT on a standby. `<primitive>` is the name of the
+ * resource, such as `pgsql`.
  */
 function syncStateOf(of: MonAttributes | undefined, instances: readonly MonInstance[]): SyncState {
   const names = new Set(instances.map((i) => `${primitiveOf(i)}-data-status`));

@@ -4,7 +4,7 @@ import type { Order } from './agent-socket.js';
 /** These rows of the decision table (native/decide.ts) are left out, because Pacemaker handles these cases. */
 const PACEMAKER_DECIDES = ['cut-off', 'no-cluster', 'requested', 'lost', 'incomplete'];
 
-/** In a new cluster, etcd has no record of who may be promoted. The members start as standbys, and then create it. */
+/** A new cluster has no entitlement record in etcd yet. The members start as standbys, and then create the record. */
 const NEW_CLUSTER: Decision = {
   name: 'new-cluster',
   when: { record: 'missing' },
@@ -23,7 +23,7 @@ export function isDown(local: View['local']): boolean {
   return IS_DOWN.includes(local);
 }
 
-/** Which repairs the parameters of the resource allow. */
+/** Reads the allowed repair methods from the parameters of the Pacemaker resource. */
 export function repairsOf({ rewind = 'yes', rebuild = 'no' }: Order['parameters']): {
   readonly rewind: boolean;
   readonly copy: boolean;
@@ -33,24 +33,24 @@ export function repairsOf({ rewind = 'yes', rebuild = 'no' }: Order['parameters'
 
 export interface Situation {
   readonly view: View;
-  /** The name of the resource. Undefined: the agent has not sent it since pgcm was started. */
+  /** The name of the Pacemaker resource. After pgcm starts, it is undefined until the resource agent sends it. */
   readonly resource: string | undefined;
-  /** The parameters of the resource. Undefined until the agent has sent them. */
+  /** The parameters of the resource. They are also undefined until the agent sends them. */
   readonly parameters: Order['parameters'] | undefined;
   /** How the data of this member differ from the data of the primary. */
   readonly difference: string;
-  /** pg_rewind cannot remove this difference. */
+  /** True if pg_rewind cannot repair this member, so that it needs a full copy of the primary. */
   readonly needsCopy: boolean;
   /**
-   * pg_rewind failed before it changed any data. A new copy of the primary could destroy changes that exist only on
-   * this member.
+   * True if pg_rewind failed before it changed any data. Rebuilding this member from the primary could then destroy
+   * changes that exist only on this member.
    */
   readonly hasOwnChanges: boolean;
 }
 
 /**
- * Decides what pgcm does with PostgreSQL between the actions that Pacemaker requests. After an interrupted copy, pgcm
- * always copies the data again. The parameters `rewind` and `rebuild` say which other repairs are allowed.
+ * Decides what pgcm does with PostgreSQL between the actions that Pacemaker requests. pgcm always retries an
+ * interrupted base backup. The resource parameters `rewind` and `rebuild` say which other repairs are allowed.
  */
 export function decideUnderPacemaker(situation: Situation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;

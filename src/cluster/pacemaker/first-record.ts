@@ -5,7 +5,7 @@ export interface FirstRecordOptions {
   readonly member: string;
   /** All members, including this one. */
   readonly members: readonly string[];
-  /** The number of nodes for PostgreSQL in the configuration of Pacemaker (clone-max). */
+  /** How many PostgreSQL instances Pacemaker is configured to run (clone-max). */
   readonly instances: number;
   /** @throws PgcmError if the member does not answer, or is not a standby */
   readonly ask: (member: string, signal: AbortSignal) => Promise<StandbyData>;
@@ -13,12 +13,14 @@ export interface FirstRecordOptions {
 }
 
 /**
- * In a new cluster, etcd has no record of who may be promoted. When all members answer, the member with the most WAL
- * creates the record. If several members have the same WAL, the member whose name comes first creates the record.
+ * In a new cluster, etcd has no record of who may be promoted. Once all members are reachable, the member with the most
+ * WAL creates the record. A tie goes to the member whose name sorts first.
  *
- * If cluster-members on this host omitted the last primary, a member with less WAL could win, and commits would be
- * lost. To detect an incomplete list, pgcm compares its length with clone-max, which is the same on all nodes.
- * @returns why there is no record yet. Undefined: another member creates it, or it was created
+ * If the most recent primary were missing from this host's `cluster-members` option, a member with less WAL could win,
+ * and commits would be lost. To detect an incomplete list, pgcm compares its length with clone-max, which is the same
+ * on all nodes.
+ * @returns the reason why the record cannot be created. Returns undefined if the record now exists, or if it is up to
+ * another member to create it.
  */
 export async function createFirstRecord(
   options: FirstRecordOptions,
@@ -27,14 +29,14 @@ export async function createFirstRecord(
   const { member, members, instances, ask, store } = options;
   if (members.length !== instances) {
     return (
-      `cluster-members of pgcm on ${member} has ${members.length} members, but clone-max of the resource ` +
-      `is ${instances}. List all members in cluster-members, and set clone-max to their number`
+      `the pgcm option cluster-members on ${member} lists ${members.length} members, but clone-max of the resource ` +
+      `is ${instances}. List all members in cluster-members, and set clone-max to the number of members`
     );
   }
   const found = await Promise.all(members.map(async (name) => ({ name, ...(await ask(name, signal)) })));
   const systems = new Set(found.map(({ system }) => system));
   if (systems.size > 1) {
-    return `the members have data of different clusters: ${found.map(({ name, system }) => `${name} ${system}`).join(', ')}`;
+    return `the members have data from different clusters: ${found.map(({ name, system }) => `${name} ${system}`).join(', ')}`;
   }
   const [best] = found.sort(
     (one, other) =>

@@ -10,13 +10,14 @@ import type { PacemakerTools } from './tools.js';
 const PREFIX = 'pgcm-move-';
 
 /**
- * If nobody removes the constraint, it expires after this time. pgcm calculates the expiry date with the clock of this
- * host. Pacemaker may check the date with the clock of another host. If these clocks differ, a constraint with a short
- * lifetime could expire immediately.
+ * If nobody removes the constraint, it expires after this time. The lifetime is long to allow for clock skew: pgcm
+ * calculates the expiry date on this host, but Pacemaker may check it on another.
  */
 const LIFETIME: Milliseconds = 10 * 60_000;
 
-/** A deletion takes time to reach all nodes. pgcm waits this long for a deleted constraint to disappear here. */
+/**
+ * A deletion takes time to reach all nodes. pgcm waits this long for a deleted constraint to disappear on this node.
+ */
 const GONE_WITHIN: Milliseconds = 1_000;
 const LOOK_AGAIN: Milliseconds = 50;
 
@@ -24,8 +25,8 @@ export type MoveTools = Pick<PacemakerTools, 'addConstraint' | 'constraints' | '
 
 /**
  * Moves the primary with a location constraint, like `crm_resource --move --promoted` does. The id of the constraint
- * contains the id of the switchover. So each switchover removes only its own constraint, and never a constraint of an
- * administrator.
+ * contains the id of the switchover. So each switchover removes only its own constraint, never one that an
+ * administrator created.
  */
 export class Moves {
   readonly #tools: MoveTools;
@@ -50,7 +51,10 @@ export class Moves {
     );
   }
 
-  /** Removes the constraint of this switchover. Without an id, removes all constraints of pgcm, even expired ones. */
+  /**
+   * Removes the constraint of this switchover. If `switchover` is undefined, removes every constraint that pgcm
+   * created, including expired ones.
+   */
   async cancel(switchover: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
     if (switchover !== undefined) requireId(switchover);
     const asked = (ids: readonly string[]): readonly string[] =>
@@ -87,7 +91,7 @@ export class Moves {
     }
   }
 
-  /** The ids of the switchovers whose constraint exists, even if it has expired. */
+  /** The ids of all switchovers that still have a constraint, expired or not. */
   async list(signal: AbortSignal): Promise<readonly string[]> {
     return movesAmong(await this.constraints(signal));
   }

@@ -16,8 +16,8 @@ export interface Situation {
    */
   readonly controller: string;
   /**
-   * While this file exists, the resource agent refuses to start a demoted primary. Undefined: the agent has no such
-   * file, or no action has failed.
+   * While this file exists, the resource agent refuses to start a demoted primary. The path is undefined if the agent
+   * uses no lock file, or if no action has failed.
    */
   readonly lockFile: string | undefined;
   /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
@@ -99,7 +99,7 @@ function* uncleanNodes({ mon }: Situation): Generator<Obstacle> {
     if (!node['@unclean']) continue;
     yield {
       kind: 'unclean-node',
-      text: `${node['@name']} is unclean: PostgreSQL may run on this node until the node has been fenced`,
+      text: `${node['@name']} is unclean: PostgreSQL might still be running there until the node is fenced`,
       wayOut: `wait until Pacemaker has fenced the node; if fencing fails, switch the host off, and then run: stonith_admin --confirm ${node['@name']}`,
     };
   }
@@ -146,8 +146,8 @@ function describeFailure(failure: MonFailure): string {
 }
 
 /**
- * The state of the controller shows whether Pacemaker is busy. The `pending` marks of crm_mon are unreliable: the mark
- * of a cancelled monitor never disappears.
+ * The state of the controller shows whether Pacemaker is busy. The `pending` flags in crm_mon are unreliable: a
+ * cancelled monitor operation stays `pending` forever.
  */
 function* pendingActions({ mon, controller }: Situation): Generator<Obstacle> {
   const found = (text: string, wayOut: string): Obstacle => ({ kind: 'pending-action', text, wayOut });
@@ -196,15 +196,15 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
     const expression = new RegExp(pattern);
     return own.some((one) => expression.test(one));
   } catch {
-    // JavaScript does not support every POSIX expression. Assume that an unsupported expression matches this resource.
+    // JavaScript does not support every POSIX regular expression. Assume that an unsupported one matches this resource.
     return true;
   }
 }
 
 /**
- * Whether this is a ban (score -INFINITY) that could affect a switchover. A ban from a node that does not run
- * PostgreSQL, such as an arbiter, is no obstacle. A ban of the role Promoted is always an obstacle. The same is true
- * for a ban that an administrator made with crm_resource (`cli-ban-*`).
+ * Whether this is a ban (score -INFINITY) that could affect a switchover. Bans on the Promoted role always count, and
+ * so do bans created with crm_resource (`cli-ban-*`). Any other ban is harmless if it names a node without PostgreSQL,
+ * such as an arbiter.
  */
 function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situation): boolean {
   if (!isInfinite(preference.score, '-')) return false;
@@ -213,8 +213,8 @@ function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situ
 }
 
 /**
- * Whether this preference binds the primary to a node. A preference for all roles binds the primary only if an
- * administrator made this preference with crm_resource (`cli-*`).
+ * Whether this preference binds the primary to a node. A preference that names no role counts only if it was created
+ * with crm_resource (`cli-*`).
  */
 function isPreference(preference: Preference, { id }: LocationConstraint): boolean {
   if (!isInfinite(preference.score, '+')) return false;

@@ -16,20 +16,20 @@ import { decideUnderPacemaker, isDown, repairsOf } from './decisions.js';
 import { serveAgent, type Answer, type Order } from './agent-socket.js';
 import { primaryScore, rate, type Scores } from './scores.js';
 
-/** After a start of PostgreSQL, a standby may need this time to replay the WAL that it already has. */
+/** After PostgreSQL starts, a standby may need this long to replay the WAL that it already has. */
 const REPLAY: Milliseconds = 3_000;
 const LOOK_AGAIN: Milliseconds = 20;
 
-/** pgcm ends Pacemaker's start action after this time, because Pacemaker promotes no member while it runs. */
+/** How long a start action waits for PostgreSQL. Pacemaker promotes no member until that action returns. */
 const STARTS_WITHIN: Milliseconds = 20_000;
 
-/** After a failed promotion, Pacemaker has this time to promote another member. */
+/** After a failed promotion, Pacemaker gets this long to promote another member. */
 const OTHERS_FIRST: Milliseconds = 5_000;
 
 /** When a standby stops streaming, pgcm waits this long before it tells Pacemaker. */
 const STREAMS_SOON: Milliseconds = 10_000;
 
-/** How often to try to create the first record in etcd. The record lists the members that may be promoted. */
+/** The retry interval for creating the entitlement record, which lists the members that may be promoted. */
 const FIRST_RECORD: Milliseconds = 1_000;
 
 export interface OrdersOptions {
@@ -37,7 +37,7 @@ export interface OrdersOptions {
   readonly scores: Pick<Scores, 'resource' | 'follow' | 'set' | 'forget'>;
   /** Accepts connections of the resource agent until the signal is aborted. */
   readonly listen: (onConnection: (socket: Socket) => void, signal: AbortSignal) => Promise<void>;
-  /** Why the parameters of the resource do not fit the configuration of pgcm. Undefined: they fit. */
+  /** Describes a conflict between the resource parameters and pgcm's configuration, if there is one. */
   readonly whyUnfit: (parameters: Order['parameters']) => string | undefined;
   /** See `createFirstRecord`. */
   readonly createRecord: (instances: number, signal: AbortSignal) => Promise<string | undefined>;
@@ -52,13 +52,13 @@ export interface OrdersOptions {
 export class Orders implements Director {
   readonly #options: OrdersOptions;
   /**
-   * The control loop may start PostgreSQL, because Pacemaker has ordered a start or a demotion. This permission ends
-   * when PostgreSQL runs. So after a crash, Pacemaker decides again.
+   * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. It is cleared once
+   * PostgreSQL is up, so that Pacemaker decides whether to restart PostgreSQL after a crash.
    */
   #mayStart = false;
-  /** The last check has shown that this member may be promoted. */
+  /** Whether the last check showed that this member may be promoted. */
   #isPromotable = false;
-  /** PostgreSQL is down, and the control loop cannot start it. */
+  /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
   /**
    * The last known state of PostgreSQL. After pgcm starts, and after each order, it is undefined until the next check.
@@ -71,7 +71,7 @@ export class Orders implements Director {
   /** When this standby last streamed, as far as Pacemaker knows. */
   #streamedAt: Milliseconds = -STREAMS_SOON;
   #instances: number | undefined;
-  /** The parameters of the resource. Undefined: the agent has not sent them since pgcm was started. */
+  /** The parameters of the Pacemaker resource. After pgcm starts, they are undefined until the agent sends them. */
   #parameters: Order['parameters'] | undefined;
 
   constructor(options: OrdersOptions) {
@@ -125,7 +125,7 @@ export class Orders implements Director {
     if (rating !== undefined) scores.follow(rating);
   }
 
-  /** Whether this member was the last primary, and another standby may replace it. */
+  /** Whether this member was the last primary, and a standby is eligible to replace it. */
   get #hasSuccessor(): boolean {
     const { shared } = this.#parts ?? {};
     const { primary, entitled } = shared?.trusted ?? {};
@@ -192,8 +192,8 @@ export class Orders implements Director {
       this.#instances = order.instances;
     }
     try {
-      // After a failed stop, Pacemaker fences the node. So these three actions work even if Pacemaker and pgcm use
-      // different names for this node.
+      // Allow monitor, stop and demote even if Pacemaker and pgcm use different names for this node. A failed monitor
+      // or demote leads to a stop, and a failed stop makes Pacemaker fence the node.
       if (node !== member && !['monitor', 'stop', 'demote'].includes(action)) {
         const text = `Pacemaker calls this node ${node}, and pgcm calls it ${member}: set member-name = "${node}"`;
         throw new PgcmError('usage', text);
@@ -222,7 +222,7 @@ export class Orders implements Director {
         await this.#stop(false, order, signal);
         break;
       case 'demote':
-        // The control loop starts this member as a standby.
+        // Stopping is enough: the control loop then restarts PostgreSQL as a standby.
         if (this.#found.value?.state !== 'standby') await this.#stop(true, order, signal);
         break;
       case 'promote':
@@ -249,7 +249,7 @@ export class Orders implements Director {
 
   /**
    * Waits until PostgreSQL accepts connections, but not longer than STARTS_WITHIN.
-   * @param isEnough if it returns true, the wait ends, even if PostgreSQL accepts no connections yet
+   * @param isEnough returns true to stop waiting early
    */
   async #untilUp(isEnough: () => boolean, signal: AbortSignal): Promise<void> {
     const end = monotonic() + STARTS_WITHIN;
@@ -289,7 +289,7 @@ export class Orders implements Director {
       await this.#untilUp(() => false, signal);
       await this.#instead(async () => {
         if (this.#parts === undefined) return;
-        // Clients are waiting. So skip this check if the member is already known to be promotable.
+        // Clients are waiting. To save time, skip `#isPrimary` if the member is already known to be promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
         // In a planned move, the old primary has reported that it is no longer the primary. A lost host cannot do that.
@@ -307,7 +307,7 @@ export class Orders implements Director {
     } catch (error) {
       // Keep this member's score at -INFINITY for a while. Otherwise Pacemaker would try to promote it again.
       this.#refusedUntil = monotonic() + OTHERS_FIRST;
-      // Send the score even if pgcm has sent the same value before, because somebody else may have changed it.
+      // Resend the score even if pgcm has sent the same value before: somebody may have changed it in Pacemaker.
       scores.forget();
       await scores.set('-INFINITY');
       throw error;
@@ -327,12 +327,12 @@ export class Orders implements Director {
       const entitled = [...(shared.trusted?.entitled.keys() ?? [])];
       if (monotonic() > end || view.local !== 'standby' || !entitled.includes(this.#options.member)) {
         const only = entitled.includes(this.#options.member)
-          ? 'PostgreSQL here lacks WAL that it had before, or pgcm has not started it as a standby'
+          ? 'the local PostgreSQL has lost some of its WAL, or pgcm has not started it as a standby'
           : `the record in etcd allows only the promotion of ${entitled.join(' and ')}`;
         const why = shared.trusted
           ? only
           : (shared.whyUntrusted ?? 'etcd has no record of who may be promoted');
-        throw new PgcmError('refused', `${why}. PostgreSQL here: ${view.local}`);
+        throw new PgcmError('refused', `${why}. State of the local PostgreSQL: ${view.local}`);
       }
       await sleep(LOOK_AGAIN, signal);
     }
@@ -347,8 +347,8 @@ export class Orders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      // Answer only when the state is known. Otherwise, after a restart of pgcm, a slow primary would count as a
-      // standby, and Pacemaker would restart it.
+      // Answer only when the state is known. Otherwise, after a restart of pgcm, a primary that is slow to respond
+      // would be reported as a standby, and Pacemaker would restart it.
       if (report.isKnown) {
         return answerOf(report, this.#options.member, this.#mayStart, this.#parts?.shared.trusted);
       }

@@ -25,7 +25,7 @@ export interface OwnAgentParts extends NativeOptions {
 
 /**
  * Sets pgcm up for the resource agent ocf:pgcm:postgresql. Pacemaker decides when to start, stop or promote PostgreSQL.
- * pgcm carries this out with the same code as for cluster-manager = "native".
+ * pgcm performs these actions with the same code that it uses in a native cluster.
  * @throws PgcmError `usage` if cluster-members does not contain this member
  */
 export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentParts): Native {
@@ -34,7 +34,7 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
   const addresses = new Map(config['cluster-members'].map((entry) => entry.split('=') as [string, string]));
   if (!addresses.has(member)) {
     const text =
-      `cluster-members does not contain this node, ${member}. It must list all members as NAME=ADDRESS, with their names ` +
+      `cluster-members does not contain this node, ${member}. It must list all members as NAME=ADDRESS, using their node names ` +
       'in Pacemaker. If Pacemaker has another name for this node (crm_node --name), set member-name to it';
     throw new PgcmError('usage', text);
   }

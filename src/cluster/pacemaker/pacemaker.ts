@@ -39,8 +39,8 @@ const POLL_INTERVAL: Milliseconds = 1_000;
 const CHANGE_TIMEOUT: Milliseconds = 20_000;
 
 /**
- * pgcm reports Pacemaker as busy only if its controller stays busy for this long. After the agent has set an attribute,
- * the controller is busy for some milliseconds. A move keeps the controller busy for seconds.
+ * pgcm reports Pacemaker as busy only if its controller stays busy for this long. This ignores attribute updates by the
+ * resource agent, which take milliseconds. Moving the primary takes seconds.
  */
 const BUSY_FOR_A_MOMENT: Milliseconds = 700;
 
@@ -62,10 +62,10 @@ export class Pacemaker implements ClusterManager {
   readonly #agent: Agent;
   readonly #addresses = new Addresses((member, signal) => this.#readAddress(member, signal));
   readonly #poller: ClusterPoller;
-  /** The node ids of Corosync by node name, from the newest view. */
+  /** Maps node names to Corosync node ids. Updated by each call of `look`. */
   #nodeIds: ReadonlyMap<string, string> = new Map();
 
-  /** @param builtIn runs PostgreSQL for pgcm's own resource agent. Undefined: another agent runs PostgreSQL. */
+  /** @param builtIn runs PostgreSQL for pgcm's own resource agent. It is undefined with any other agent. */
   constructor(
     config: PacemakerConfig,
     readonly builtIn?: BuiltInManager,
@@ -90,7 +90,7 @@ export class Pacemaker implements ClusterManager {
     });
   }
 
-  /** The name cannot change while Corosync runs, so it is read once. */
+  /** The name of this node cannot change while Corosync runs, so it is read once. */
   readonly localName = remembered((signal) => this.#localName(signal));
 
   async #localName(signal: AbortSignal): Promise<string> {
@@ -124,8 +124,8 @@ export class Pacemaker implements ClusterManager {
   }
 
   /**
-   * corosync-cfgtool -a prints the addresses of a node, separated by blanks. The first address belongs to Corosync's
-   * link 0, and pgcm uses this one.
+   * corosync-cfgtool -a prints the addresses of a node, separated by blanks. pgcm uses the first address, which belongs
+   * to Corosync's link 0.
    */
   async #readAddress(member: string, signal: AbortSignal): Promise<Address> {
     const id = this.#nodeIds.get(member) ?? '';
@@ -155,8 +155,8 @@ export class Pacemaker implements ClusterManager {
     const [mon, constraints] = await Promise.all([this.#mon(signal), this.#moves.constraints(signal)]);
     const { current_dc: controller } = mon.summary;
     const topology = topologyOf(mon, this.#resource);
-    // Without a controller, the cluster has no quorum. pgcm reports the missing quorum, so it does not also report a
-    // busy controller.
+    // A cluster without a Designated Controller (DC) has no quorum. pgcm already reports that, so treat the controller
+    // as idle.
     const name = controller['@present'] ? controller['@name'] : undefined;
     const state =
       name === undefined ? IDLE : await settledState(this.#tools, name, BUSY_FOR_A_MOMENT, signal);
@@ -175,8 +175,8 @@ export class Pacemaker implements ClusterManager {
   /**
    * The agent ocf:heartbeat:pgsql refuses to start a demoted primary until its lock file is removed. Some time after
    * the new primary was promoted, a periodic check finds that the old primary is down, and Pacemaker records a failure.
-   * Running `crm_resource --cleanup` before this check would have no effect. So `rejoin` waits until Pacemaker shows
-   * that the old primary is down.
+   * `crm_resource --cleanup` must clear that failure, and has no effect if it runs too early. So `rejoin` waits until
+   * Pacemaker shows that the old primary is down.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);
@@ -192,8 +192,8 @@ export class Pacemaker implements ClusterManager {
         );
       }
       if (role === 'stopped' || failed || monotonic() >= limit) return this.#agent.rejoin(mon, node, signal);
-      // Pacemaker shows a standby. If there is no lock file, nothing needs to be done. With a lock file, PostgreSQL is
-      // in fact down, so wait until Pacemaker notices that.
+      // Pacemaker shows this node as a standby. If there is no lock file, nothing needs to be done. With a lock file,
+      // PostgreSQL is in fact down, so wait until Pacemaker notices that.
       if (!(await this.#agent.keepsDown(mon, signal))) return;
       await sleep(LOOK_AGAIN, signal);
     }

@@ -1,4 +1,4 @@
-/** The options of pgcm that replace parameters of the resource. */
+/** The pgcm options that replace parameters of the Pacemaker resource. */
 export interface Settings {
   readonly 'cluster-members': readonly string[];
   readonly 'etcd-endpoints': readonly string[];
@@ -42,7 +42,10 @@ const options: Readonly<Record<string, keyof Settings>> = {
   sync_mode: 'sync-mode',
 };
 
-/** Why the parameters of the resource do not fit the options of pgcm on this host. Undefined: they fit. */
+/**
+ * Describes conflicts between the resource parameters and this host's pgcm options. Returns undefined if there are
+ * none.
+ */
 export function whyUnfit(
   settings: Settings,
   parameters: Readonly<Record<string, string>>,

@@ -13,25 +13,25 @@ export type Score = number | '-INFINITY';
 
 export interface Situation {
   readonly member: string;
-  /** The record in etcd that lists who may be promoted. Undefined: there is none, or it cannot be trusted. */
+  /** The record in etcd that lists who may be promoted. It is undefined if it is missing or cannot be trusted. */
   readonly record: Entitlement | undefined;
   readonly local: LocalView;
   /** Pacemaker has demoted or started this member, and PostgreSQL does not run as a standby yet. */
   readonly comesBack: boolean;
-  /** This member was the last primary, and another standby may replace it. */
+  /** This member was the last primary, and a standby is eligible to replace it. */
   readonly hasSuccessor: boolean;
 }
 
 /** What Pacemaker has to know about a member. */
 export interface Rating {
-  /** Undefined: the score stays as it is. */
+  /** The new score, or undefined to keep the current one. */
   readonly score: Score | undefined;
   readonly state: string;
   /** The replication state. It uses the same values as ocf:heartbeat:pgsql, because monitoring programs know them. */
   readonly dataStatus: string;
 }
 
-/** @returns what to send to Pacemaker. Undefined: send nothing now */
+/** @returns what to send to Pacemaker, or undefined if nothing should be sent now */
 export function rate({ member, record, local, comesBack, hasSuccessor }: Situation): Rating | undefined {
   const isEntitled = record?.entitled.has(member) === true;
   switch (local.state) {
@@ -78,8 +78,8 @@ interface Sent {
 }
 
 /**
- * Sends this member's promotion score and state to Pacemaker, as node attributes. Each change makes Pacemaker's
- * scheduler run, so only changes are sent.
+ * Sends this member's promotion score and state to Pacemaker, as node attributes. Each change triggers Pacemaker's
+ * scheduler. An unchanged value is resent only once per REPEAT interval.
  */
 export class Scores {
   readonly #log: Log;
@@ -92,7 +92,7 @@ export class Scores {
     this.#log = log;
   }
 
-  /** Begins to send the values that have changed, and does not wait until they are sent. */
+  /** Sends the changed values in the background. */
   follow({ score, state, dataStatus }: Rating): void {
     if (score !== undefined) void this.set(score);
     void this.#send(`${this.resource}-state`, state);
@@ -123,7 +123,7 @@ export class Scores {
   async #update(name: string, value: string): Promise<void> {
     try {
       const options = { signal: new AbortController().signal, timeout: LIMIT };
-      // Without the equals sign, attrd_updater would take -INFINITY for several short options.
+      // Without the equals sign, attrd_updater would parse -INFINITY as several short options.
       await execOk('attrd_updater', ['--name', name, `--update=${value}`], options);
       this.#problems.settle(name);
     } catch (thrown) {

@@ -53,7 +53,7 @@ export class PacemakerTools {
     return this.getOptional('cibadmin', ['--query', '--scope', 'constraints'], signal);
   }
 
-  /** Like `get`, but undefined if the program reports that the object does not exist. */
+  /** Like `get`, but returns undefined if the command fails with "No such object". */
   async getOptional(file: string, args: readonly string[], signal: AbortSignal): Promise<string | undefined> {
     const result = await exec(file, args, { signal, timeout: this.#options.getTimeout });
     if (result.status === 0) return result.stdout;
@@ -68,9 +68,9 @@ function failed(what: string, { status, stdout, stderr }: ExecResult): PgcmError
 }
 
 /**
- * Returns the state of the designated controller, which makes Pacemaker's decisions. An example is `S_IDLE`. Waits
- * until the controller is idle, but not longer than `within`. Changed attributes and periodic checks keep the
- * controller busy for some milliseconds.
+ * Waits up to `within` milliseconds for the designated controller (DC) to become idle, and returns its last state, such
+ * as `S_IDLE`. The DC makes Pacemaker's decisions. The wait is needed because even an attribute change or a periodic
+ * check keeps the DC busy for a few milliseconds.
  * @param name the node of the designated controller. This node must exist. Otherwise crmadmin would wait for an answer
  * until the timeout.
  */
@@ -85,7 +85,7 @@ export async function settledState(
     const xml = await tools.get('crmadmin', ['--output-as=xml', '--status', name], signal);
     const state = parseControllerState(xml);
     if (state === IDLE || monotonic() >= end) return state;
-    // If the signal is aborted, the next call throws.
+    // If the signal is aborted, the next `tools.get` throws.
     await sleep(CHECK_INTERVAL, signal);
   }
 }
@@ -94,5 +94,5 @@ export async function settledState(
 export function parseControllerState(xml: string): string {
   const state = /<crmd\s[^>]*\bstate="([A-Z_]+)"/.exec(xml)?.[1];
   if (state !== undefined) return state;
-  throw new PgcmError('invalid-answer', `crmadmin printed no state of the controller: ${quote(xml, 120)}`);
+  throw new PgcmError('invalid-answer', `crmadmin printed no controller state: ${quote(xml, 120)}`);
 }

@@ -3,8 +3,8 @@ import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 
 /*
- * The parts of Patroni's answers that pgcm uses. Versions 3 and 4 differ in details. Unknown fields are ignored. If a
- * state or role is unknown, pgcm shows it in messages, but does not act on it.
+ * The parts of Patroni's REST API responses that pgcm uses. Patroni 3 and 4 differ in details. Unknown fields are
+ * ignored. If a state or role is unknown, pgcm shows it in messages, but does not act on it.
  */
 
 const text = z.string().max(1_000);
@@ -72,7 +72,7 @@ const cluster = z.object({
 
 export type Cluster = z.output<typeof cluster>;
 
-/** GET /config. Every setting may be missing. */
+/** GET /config. All settings are optional. */
 const settings = z.object({
   ttl: z.coerce.number().min(1).max(86_400).optional(),
   synchronous_mode: z.union([z.boolean(), text]).optional(),

@@ -35,15 +35,15 @@ const LOST: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
 };
 
 /**
- * Asks each member again and again whether it is the primary. A member that does not answer does not delay the other
- * members.
+ * Polls each member to find out whether it is the primary. An unresponsive member does not delay the polling of the
+ * others.
  */
 export class ClusterPoller {
   readonly #options: ClusterPollerOptions;
   readonly #askNow = new Latest(0);
   readonly #listNow = new Latest(0);
   #movingUntil: Milliseconds = 0;
-  /** The members between which the primary moves. During the move, only these members are asked more often. */
+  /** The members between which the primary moves. During the move, only these members are polled more often. */
   #moving: readonly string[] = [];
   #hadPrimary = false;
   #lostAt: Milliseconds | undefined;
@@ -86,7 +86,7 @@ export class ClusterPoller {
       try {
         await members.list(signal);
       } catch (error) {
-        // pgcm still asks the members that it already knows. Their answers show who is the primary.
+        // pgcm keeps polling the members that it already knows. Their answers show who is the primary.
         if (members.names.length === 0) onAttempt({ began, kind: 'failed', error });
       }
       for (const name of members.names.filter((one) => !asking.has(one))) {
@@ -101,7 +101,7 @@ export class ClusterPoller {
     await Promise.all(asking.values());
   }
 
-  /** Asks this member again and again, until the member is no longer listed. */
+  /** Polls this member until it disappears from Patroni's member list. */
   async #askForever(
     name: string,
     onAttempt: (attempt: ViewAttempt) => void,

@@ -32,14 +32,17 @@ interface WalPosition {
 
 type Listed = Cluster['members'][number];
 
-/** Asks the members of Patroni, and remembers what they said. */
+/** Queries the REST API of each Patroni member, and caches the answers. */
 export class Members {
   readonly #rest: Rest;
-  /** The option patroni-urls. pgcm uses these URLs to discover the members, and as a fallback if none answers. */
+  /**
+   * The option patroni-urls. pgcm uses these URLs to discover the members, and as a fallback if no known member
+   * answers.
+   */
   readonly #urls: readonly string[];
   /**
-   * Sends only one request at a time to each member. To answer a request, Patroni 3 uses a connection to PostgreSQL
-   * that Patroni also needs for its own work.
+   * Limits pgcm to one request at a time per member. Patroni 3 shares one PostgreSQL connection between its REST API
+   * and its own work, so concurrent requests could hold up that work.
    */
   readonly #questions = new SharedQuestions();
   readonly #news = new Map<string, News>();
@@ -62,14 +65,14 @@ export class Members {
     return this.#known?.settings ?? {};
   }
 
-  /** The last description of the cluster from Patroni. Before the first answer, it contains no members. */
+  /** Patroni's latest answer to GET /cluster. Until Patroni has answered, the member list is empty. */
   get cluster(): Cluster {
     return this.#known?.cluster ?? { members: [] };
   }
 
   /**
-   * A member that was the primary when it last answered. For a moment, several members may fit this description. Then
-   * pgcm takes the first of these members.
+   * The member whose latest answer says that it is the primary. If several members briefly claim this role, returns the
+   * first one.
    */
   get primary(): string | undefined {
     return this.names.find((name) => isPrimary(this.#news.get(name)));
@@ -98,7 +101,7 @@ export class Members {
     this.#located = await this.#locate(cluster.members, signal);
   }
 
-  /** Asks all members. @throws PgcmError if no member sends the list of members */
+  /** Refreshes the member list and the status of each member. @throws PgcmError if the list cannot be read */
   async askAll(signal: AbortSignal): Promise<void> {
     await this.list(signal);
     await Promise.all(this.names.map((name) => this.ask(name, signal)));
@@ -117,11 +120,11 @@ export class Members {
       : await this.askAnew(member, signal);
   }
 
-  /** Like `ask`, but always asks the member. */
+  /** Like `ask`, but sends a request even if the previous one has just timed out. */
   async askAnew(member: string, signal: AbortSignal): Promise<News> {
     try {
-      // `signal` may live as long as the daemon. SharedQuestions adds a listener to its signal, and never removes this
-      // listener. So SharedQuestions gets another signal, which exists only during this call.
+      // `signal` may live as long as the daemon. SharedQuestions never removes its abort listener, so passing `signal`
+      // to it would leak memory. Pass a short-lived signal instead.
       return await runWithDeadline(`asking Patroni on ${member}`, 2 * this.#rest.timeout, signal, (on) =>
         this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );
@@ -150,8 +153,8 @@ export class Members {
   }
 
   /**
-   * About how many bytes of WAL the primary writes in five minutes. pgcm calculates this number from the WAL
-   * positions of the last five minutes. Undefined: pgcm has not observed the primary for 30 seconds yet.
+   * Estimates how many bytes of WAL the primary writes in five minutes, based on its recent WAL positions. Returns
+   * undefined until pgcm has observed the primary for 30 seconds.
    */
   get writtenLately(): number | undefined {
     const [first, last] = [this.#positions[0], this.#positions.at(-1)];
@@ -191,8 +194,8 @@ export class Members {
   }
 
   /**
-   * Builds a view of the cluster from the answers so far. Undefined: pgcm does not know yet who is the primary,
-   * because not all members have answered.
+   * Builds a view of the cluster from the answers so far. Returns undefined if the primary is still unknown and some
+   * answers are outstanding.
    * @throws PgcmError `unavailable` if the leader does not answer
    */
   view(): { readonly began: Milliseconds; readonly view: ClusterView } | undefined {
@@ -261,7 +264,7 @@ export class Members {
     return [first, ...others];
   }
 
-  /** Patroni may know a member by a host name, but clients are sent to an IP address. */
+  /** Finds the IP address of each member. Patroni may report a host name, but pgcm routes clients by IP address. */
   async #locate(members: readonly Listed[], signal: AbortSignal): Promise<ClusterView['addresses']> {
     const hosts = [
       ...new Set(members.flatMap(({ host = '' }) => (isIP(host) === 0 && host !== '' ? host : []))),

@@ -25,13 +25,13 @@ export function obstaclesOf({ cluster, settings, access, host }: Situation): rea
 }
 
 /**
- * Why Patroni does not accept requests for a switchover from this host. If this host has access, Patroni answers an
- * empty request with status 400.
+ * Reports an obstacle if Patroni denies this host access to /switchover. The access check sends an empty request, so
+ * status 400 (Bad Request) or 411 (Length Required) means that access was granted.
  */
 function* refusalOf({ status, body }: Answer, member: string, host: string): Generator<Obstacle> {
   const found = (why: string, wayOut: string): Obstacle => ({
     kind: 'no-access',
-    text: `Patroni on ${member} refuses requests of ${host} for a switchover: ${why} (status ${status}: ${body.trim().slice(0, 100)})`,
+    text: `Patroni on ${member} refuses switchover requests from ${host}: ${why} (status ${status}: ${body.trim().slice(0, 100)})`,
     wayOut,
   });
   if (status === 401) {
@@ -51,14 +51,14 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
 }
 
 /**
- * pgcm always uses Patroni's scheduled switchover, with a start time a moment ahead. After `patronictl pause`, Patroni
- * refuses scheduled switchovers.
+ * pgcm always uses Patroni's scheduled switchover, with a start time in the immediate future. After `patronictl pause`,
+ * Patroni refuses scheduled switchovers.
  */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;
   yield {
     kind: 'maintenance',
-    text: 'Patroni is paused: Patroni accepts no scheduled switchover, and promotes nobody if a switchover fails half-way',
+    text: 'Patroni is paused: it rejects scheduled switchovers, and will not promote a standby if a switchover fails half-way',
     wayOut: 'run: patronictl resume',
   };
 }
@@ -69,7 +69,7 @@ function* scheduled({ scheduled_switchover: found }: Cluster): Generator<Obstacl
   const { at = 'an unknown time', to = 'any member' } = found;
   yield {
     kind: 'scheduled-switchover',
-    text: `Patroni already has a switchover to ${to}, scheduled for ${at}: a switchover with pgcm would delete the scheduled one`,
+    text: `Patroni already has a switchover to ${to} scheduled for ${at}: a switchover with pgcm would delete the scheduled one`,
     wayOut: 'wait until the scheduled switchover is done, or run: patronictl flush CLUSTER switchover',
   };
 }
@@ -79,8 +79,8 @@ function* pendingRestarts({ members }: Cluster): Generator<Obstacle> {
     if (pending !== true) continue;
     const text =
       role === 'leader'
-        ? `${name} has changed settings that need a restart: the switchover will restart PostgreSQL on this member`
-        : `${name} has changed settings that need a restart: as the new primary, ${name} would still run with the old settings`;
+        ? `${name} has new settings that need a restart: the switchover will restart PostgreSQL on this member`
+        : `${name} has new settings that need a restart: as the new primary, ${name} would still run with the old settings`;
     yield {
       kind: 'pending-restart',
       weight: 'notice',

@@ -36,7 +36,7 @@ export interface PatroniConfig {
   readonly 'patroni-timeout': Milliseconds;
 }
 
-/** The parts that all objects of the class `Patroni` share. */
+/** State that the cluster-wide `Patroni` instance shares with the instances for single members. */
 interface Shared {
   readonly config: PatroniConfig;
   readonly tls: (signal: AbortSignal) => Promise<Certificates | undefined>;
@@ -55,7 +55,7 @@ export class Patroni implements ClusterManager {
   readonly maxSilence: Milliseconds;
   readonly remote: RemoteMembers;
   readonly #shared: Shared;
-  /** The member that this object handles. Empty: this object handles the whole cluster. */
+  /** The name of the member that this instance handles, or '' for the cluster-wide instance. */
   readonly #member: string;
 
   static create(config: PatroniConfig, log: Log): Patroni {
@@ -95,11 +95,9 @@ export class Patroni implements ClusterManager {
     await members.askAll(signal);
     const seen = members.view();
     if (seen !== undefined) return seen.view;
-    throw new PgcmError(
-      'unavailable',
-      'the list of members changed while pgcm asked the members of Patroni',
-      { retryable: true },
-    );
+    throw new PgcmError('unavailable', 'the list of members changed while pgcm was querying Patroni', {
+      retryable: true,
+    });
   }
 
   async follow(onAttempt: (attempt: ViewAttempt) => void, signal: AbortSignal): Promise<void> {
@@ -135,8 +133,8 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * A request to Patroni cannot be withdrawn safely. So this call waits until Patroni has moved the primary, or has
-   * dropped the request.
+   * There is no safe way to cancel a switchover request in Patroni. So this call waits until Patroni has moved the
+   * primary, or has dropped the request.
    */
   async cancelSwitchover(_id: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
     await this.#shared.switchovers.untilDecided(signal);
@@ -201,8 +199,8 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * With Patroni 3.0.2, a standby does not report whether it is streaming. Then pgcm looks for the standby in the
-   * list of walsenders that the primary reports.
+   * With Patroni 3.0.2, a standby does not report whether it is streaming. In that case, pgcm looks for the standby in
+   * the list of walsenders that the primary reports.
    */
   #isReceiving(member: string, { role, replication_state: state }: MemberStatus): boolean {
     if (!isStandby(role)) return false;
@@ -218,8 +216,8 @@ export class Patroni implements ClusterManager {
     const isMember = members.names.includes(name);
     return {
       name,
-      // pgcm identifies a standby by its name, which Patroni sets. The address is left out, because a standby may
-      // connect from another address than the address that clients use.
+      // pgcm identifies a standby by its application_name, which Patroni sets. The address is left out, because a
+      // standby may use one address for replication and another for its clients.
       address: isMember ? undefined : address,
       state,
       syncState:

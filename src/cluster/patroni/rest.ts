@@ -6,15 +6,15 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { http } from '../../util/node-http.js';
 
 export interface RestOptions {
-  /** The login for requests that change something. Patroni answers other requests without a login. */
+  /** The credentials for requests that change something. Read-only requests need no authentication. */
   readonly login: { readonly user: string; readonly password: string } | undefined;
   /**
-   * Whether all patroni-urls use https. If so, the login is never sent over http, even if Patroni reports an http
-   * address.
+   * Whether all patroni-urls use https. If so, the credentials are never sent over http, even if Patroni reports an
+   * http address.
    */
   readonly isEncrypted: boolean;
   readonly tls: (signal: AbortSignal) => Promise<Pem | undefined>;
-  /** The timeout for one answer (patroni-timeout). */
+  /** The timeout for one request (patroni-timeout). */
   readonly timeout: Milliseconds;
 }
 
@@ -22,18 +22,18 @@ export interface Answer {
   readonly status: number;
   readonly body: string;
   /**
-   * When the answer was sent, according to the clock of the host that sent it, in ms since 1970. Patroni reports only
-   * whole seconds. NaN: the answer has no date.
+   * The Date header of the response, in ms since 1970, or NaN if the header is missing. It comes from the server's
+   * clock, and has a resolution of one second.
    */
   readonly date: number;
 }
 
-/** The longest accepted answer, in bytes. The answer of a cluster with 100 members has only 50 kB. */
+/** The maximum response size, in bytes. Even for a cluster of 100 members, a response is only 50 kB. */
 const LONGEST_ANSWER = 1_024 ** 2;
 
 /**
  * The REST API of Patroni. Each request opens a new connection, because Patroni closes the connection after each
- * answer.
+ * response.
  */
 export class Rest {
   readonly #options: RestOptions;

@@ -11,7 +11,7 @@ import { isPrimary, statusOf } from './view.js';
 export interface SwitchoverParts {
   readonly rest: Rest;
   readonly members: Members;
-  /** Called just before the primary moves. `members`: the old primary and the new primary. */
+  /** Called just before the primary moves. `members` names the old and the new primary. */
   readonly onMove: (members: readonly string[]) => void;
 }
 
@@ -26,8 +26,8 @@ const LOOK_AGAIN: Milliseconds = 20;
 const ANSWER: Milliseconds = 5_000;
 
 /**
- * How long Patroni may take to begin to stop the old primary, or to drop the request. Patroni decides in its next loop,
- * and makes a checkpoint before it stops the old primary.
+ * How long Patroni may take to either start shutting down the old primary or drop the switchover request. Patroni
+ * decides in the next cycle of its HA loop, and runs a checkpoint before it stops the old primary.
  */
 const DECISION: Milliseconds = 15_000;
 
@@ -56,7 +56,8 @@ export class Switchovers {
   /**
    * Returns when the old primary has begun to stop. If Patroni already has a request that is due within a minute, no
    * second request is sent.
-   * @throws PgcmError `refused`, `no-primary`: this call moved nothing; `in-doubt`: Patroni may still move the primary
+   * @throws PgcmError `refused` or `no-primary` if this call did not start a switchover, `in-doubt` if Patroni may
+   * still move the primary
    */
   async request(member: string, signal: AbortSignal): Promise<void> {
     const { members, onMove } = this.#parts;
@@ -75,8 +76,8 @@ export class Switchovers {
 
   /**
    * Waits until the target has replayed everything that the primary had written when this call began. Clients are
-   * paused, so even an asynchronous standby loses no commit. Patroni does not wait for the target. Patroni would
-   * promote the target even if the target is far behind.
+   * paused, so even an asynchronous standby loses no commit. pgcm has to do the waiting, because Patroni would promote
+   * the target even if it were far behind.
    * @throws PgcmError `refused`: the target did not catch up in time; `no-primary`: `leader` is no longer the primary,
    * for example because another `pgcm supervise` has moved the primary
    */
@@ -109,12 +110,12 @@ export class Switchovers {
   }
 
   /**
-   * Sends the request to the leader itself. After a request to another member, the leader would not act immediately.
+   * Sends the switchover request directly to the leader (the current primary). If another member received it, the
+   * leader would not act immediately.
    *
-   * The leader refuses a time that is in the past according to its own clock. The leader reports its clock only in
-   * whole seconds. So pgcm estimates the leader's time. It uses the local time if that falls within the reported
-   * second. Otherwise it uses the start or the end of that second, whichever is nearer. If the leader refuses the time,
-   * the next attempt uses a later time.
+   * The leader refuses a time that is in the past according to its own clock. pgcm reads that clock from the HTTP Date
+   * header, which has only whole seconds. To estimate the exact time, pgcm clamps its own time to the reported second.
+   * If the leader still refuses, pgcm retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -122,7 +123,7 @@ export class Switchovers {
     const { date } = await this.tryAccess(leader, never);
     const now = Date.now();
     const ahead = date > 0 ? Math.min(Math.max(now, date), date + 999) - now : 0;
-    // Each attempt chooses a time further in the future, because a busy host may need long for each request.
+    // Each attempt chooses a time further in the future, because a busy host may be slow to handle the request.
     for (let soon = SOON; ; soon *= 2) {
       const at = Date.now() + ahead + soon;
       const body = { leader, candidate, scheduled_at: new Date(at).toISOString() };
@@ -145,8 +146,8 @@ export class Switchovers {
   async #untilStopping(leader: string, signal: AbortSignal): Promise<void> {
     const began = monotonic();
     while (!signal.aborted && monotonic() - began < DECISION) {
-      // Check the request first, and then the leader. If Patroni begins the switchover between the two checks, the
-      // second check shows that the leader is stopping.
+      // First check whether the request is still pending, and then whether the leader is still the primary. If Patroni
+      // begins the switchover between the two checks, the second check shows that the leader is stopping.
       const isPending = await this.#isPending(leader, signal).catch(() => true);
       const news = await this.#parts.members.ask(leader, signal);
       // A missing answer proves nothing: the host may only be busy.
@@ -183,7 +184,7 @@ export class Switchovers {
         });
       }
       if ((await sleep(LOOK_AGAIN, signal)) === 'aborted')
-        throw abortError(signal, 'waiting for a switchover of Patroni');
+        throw abortError(signal, 'waiting for a Patroni switchover');
     }
   }
 
@@ -212,5 +213,7 @@ export class Switchovers {
 }
 
 function inDoubt(why: string, cause?: unknown): PgcmError {
-  return new PgcmError('in-doubt', `it is not known whether Patroni moves the primary: ${why}`, { cause });
+  return new PgcmError('in-doubt', `it is not known whether Patroni will move the primary: ${why}`, {
+    cause,
+  });
 }

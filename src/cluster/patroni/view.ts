@@ -4,8 +4,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Cluster, MemberStatus, Settings } from './answers.js';
 
 /**
- * The last answer of a member, or the reason why the member did not answer. `began`: when the member was asked, on the
- * monotonic clock.
+ * The last answer of a member, or the reason why the member did not answer. `began` is the start time of the request,
+ * on the monotonic clock.
  */
 export type News = { readonly began: Milliseconds } & (
   | {
@@ -50,8 +50,8 @@ export function topologyOf({ cluster, settings, news }: Known): Topology {
 }
 
 /**
- * Whether the member accepts writes. Patroni reports the state `stopping` before it stops PostgreSQL. Until a promotion
- * is complete, Patroni reports the role `replica`.
+ * Whether the member accepts writes. Patroni's status is reliable for this: the state changes to `stopping` before
+ * PostgreSQL stops, and the role stays `replica` until a promotion is complete.
  */
 export function isPrimary(news: News | undefined): boolean {
   if (news?.kind !== 'answered' || !news.leads) return false;
@@ -144,7 +144,7 @@ export function lagOf(
   return received === undefined || written === undefined ? undefined : Math.max(0, written - received);
 }
 
-/** If the tag nofailover is not set, a failover_priority of 0 means the same as nofailover. */
+/** Says which tag forbids promoting the member. The tag nofailover, if present, overrides failover_priority. */
 function whyBarred({ nofailover, failover_priority: priority }: Record<string, unknown>): string | undefined {
   if (isOn(nofailover)) return 'this member has the tag nofailover';
   const isExcluded = nofailover === undefined && priority !== undefined && !(Number(priority) > 0);

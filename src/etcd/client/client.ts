@@ -20,7 +20,7 @@ export interface EtcdOptions {
   readonly endpoints: readonly string[];
   /** A prefix for every key. */
   readonly namespace: string;
-  /** The time limit for one call, including the attempts on all members. */
+  /** The time limit for one call, including retries on other etcd members. */
   readonly timeout: Milliseconds;
   readonly dialTimeout: Milliseconds;
   readonly keepAliveTime: Milliseconds;
@@ -39,9 +39,9 @@ export interface EtcdCall {
   readonly service: ServiceName;
   readonly method: string;
   readonly request: object;
-  /** For messages, such as `add a member`. */
+  /** Describes the call in error messages. Example: `add a member`. */
   readonly what: string;
-  /** Only the leader of etcd gets the call. The leader must be among the endpoints. */
+  /** If true, the call is sent only to the etcd leader. The leader must be among the endpoints. */
   readonly byLeader?: boolean;
 }
 
@@ -57,7 +57,7 @@ export interface LeaseTime {
 }
 
 /**
- * Creates a client. The client connects at the first call.
+ * Creates a client. It does not connect until it is first used.
  * @throws PgcmError `usage` for invalid endpoints or certificates
  */
 export function createEtcd(options: EtcdOptions, log: Log): Etcd {
@@ -65,7 +65,7 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
     log.warn(
       events.configWarning,
       { option: 'etcd-keep-alive-time' },
-      'this value is too short. pgcm uses 5s, because etcd closes connections that are checked more often',
+      'this value is too short. pgcm uses 5s, because etcd closes connections that send keepalive pings more often',
     );
   }
   const open = (urls: readonly string[]): readonly Member[] =>
@@ -83,8 +83,8 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
 
 /**
  * The etcd client that src/etcd/stores/ uses. Every call has a deadline. If a member does not answer, the client tries
- * another member. But a write that must not be repeated is sent only once. If there is no answer to such a write, the
- * error is `in-doubt`. All errors are PgcmErrors: `unavailable`, `timed-out`, `aborted`, `in-doubt`.
+ * another member. The exception is a write that is not safe to retry. It is sent only once, and fails with `in-doubt`
+ * if no answer arrives. All errors are PgcmErrors: `unavailable`, `timed-out`, `aborted`, `in-doubt`.
  */
 export class Etcd {
   readonly timeout: Milliseconds;
@@ -98,7 +98,7 @@ export class Etcd {
     this.#keyspace = keyspace;
   }
 
-  /** For messages: `etcd (http://10.77.0.11:2379)`. */
+  /** The name to use in messages, such as `etcd (http://10.77.0.11:2379)`. */
   get name(): string {
     return this.#members.name;
   }
@@ -115,7 +115,7 @@ export class Etcd {
 
   /**
    * Like `read`, but reads that are requested at the same moment are sent to etcd in one call.
-   * @param timeout how long this caller waits; the shared call has the timeout of the client
+   * @param timeout how long this caller waits; the combined call always uses `this.timeout`
    */
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
     return runWithDeadline(`${this.name}: ${whatIsRead(range)}`, timeout, signal, () =>
@@ -132,7 +132,7 @@ export class Etcd {
     return this.read({ prefix }, signal);
   }
 
-  /** @returns the revision of the write. @throws PgcmError `in-doubt`, or an error of `read` */
+  /** @returns the revision of the write. @throws the same errors as `txn()` */
   async put(key: string, value: string | Buffer, signal: AbortSignal, lease?: LeaseId): Promise<Revision> {
     const put = { put: key, value, ...(lease === undefined ? {} : { lease }) };
     const { revision } = await this.txn({ compare: [], then: [put] }, signal);
@@ -141,7 +141,7 @@ export class Etcd {
 
   /**
    * Runs the operations in `then` if all conditions in `compare` are true.
-   * @throws PgcmError `in-doubt`, or an error of `read`
+   * @throws PgcmError `in-doubt`, or any error that `read()` can throw
    */
   async txn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
     return this.#members.once(
@@ -153,8 +153,8 @@ export class Etcd {
   }
 
   /**
-   * For transactions that are safe to apply twice. If an answer is lost, the transaction is repeated, so this call
-   * never fails with `in-doubt`. `succeeded` can be false although an earlier attempt of the same call was applied.
+   * For transactions that are safe to apply twice. If an answer is lost, the transaction is retried, so this call never
+   * fails with `in-doubt`. `succeeded` can be false although an earlier attempt of the same call was applied.
    */
   async repeatableTxn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
     return this.#members.repeatable(describe(txn), signal, (member, limits) =>
@@ -163,8 +163,8 @@ export class Etcd {
   }
 
   /**
-   * Creates a lease. This client chooses the id, so that the call can be repeated if its answer is lost.
-   * @param ttl in seconds; etcd may choose a different time
+   * Creates a lease. This client chooses the id, so that the call can be retried if its answer is lost.
+   * @param ttl in seconds; etcd may grant a different TTL
    */
   async grantLease(ttl: number, signal: AbortSignal): Promise<{ id: LeaseId; ttl: number }> {
     const id = (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
@@ -207,7 +207,7 @@ export class Etcd {
     });
   }
 
-  /** Ends a lease and deletes its keys. Succeeds even if the lease had already ended. */
+  /** Revokes a lease, which deletes its keys. Succeeds even if the lease no longer exists. */
   async revokeLease(id: LeaseId, signal: AbortSignal): Promise<void> {
     await this.#members.repeatable(`revoke lease ${id.toString(16)}`, signal, async (member, limits) => {
       try {
@@ -219,9 +219,9 @@ export class Etcd {
   }
 
   /**
-   * Watches keys, beginning at revision `from`, on the member that answered last. If you can, use `follow` (watch.ts)
-   * instead, which also handles failures.
-   * @throws MemberFailure like openWatch
+   * Watches keys, beginning at revision `from`, on the member that the client currently uses. If you can, use `follow`
+   * (watch.ts) instead, which also handles failures.
+   * @throws MemberFailure in the same cases as `openWatch()`
    */
   watch(
     request: { readonly range: Range; readonly from: Revision },
@@ -258,7 +258,7 @@ export class Etcd {
   }
 
   /**
-   * Makes another member the leader, if the etcd member on this host is the leader.
+   * If the etcd member on this host is the leader, transfers the leadership to another member.
    * @returns the name of the new leader
    */
   async leadElsewhere(signal: AbortSignal): Promise<string | undefined> {
@@ -269,12 +269,12 @@ export class Etcd {
     return leadElsewhere(current, { signal, timeout: this.timeout });
   }
 
-  /** The URLs of the members that do not answer within `timeout`. Works without a majority. */
+  /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */
   silentMembers(timeout: Milliseconds, signal: AbortSignal): Promise<readonly string[]> {
     return this.#members.silent((member) => answers(member, { signal, timeout }));
   }
 
-  /** Calls a function of etcd's API for which this class has no method. The call must be safe to repeat. */
+  /** Calls a function of etcd's API for which this class has no method. The call must be safe to retry. */
   call<T>({ service, method, request, what, byLeader = false }: EtcdCall, signal: AbortSignal): Promise<T> {
     return this.#members.repeatable(what, signal, async (member, limits) => {
       if (byLeader) await requireLeader(member, limits);
@@ -282,25 +282,25 @@ export class Etcd {
     });
   }
 
-  /** When etcd last answered a call, for instance the renewal of a lease. Undefined: never. */
+  /** When etcd last answered a call, for instance the renewal of a lease. Undefined until the first answer. */
   get heardAt(): Milliseconds | undefined {
     return this.#members.heardAt;
   }
 
-  /** The member that is used now. */
+  /** The URL of the etcd member that the client currently uses. */
   get url(): string {
     return this.#members.current.url;
   }
 
-  /** `close` aborts this signal. The reason is a PgcmError. */
+  /** `close()` aborts this signal, and sets its `reason` to a PgcmError. */
   get closed(): AbortSignal {
     return this.#members.closed;
   }
 
   /**
-   * Ends all calls and watches, and stops renewing leases. After that, only an attempt to connect can keep the process
-   * alive. gRPC cannot cancel such an attempt, which takes up to two minutes if the host does not answer. So a program
-   * that must end now has to call process.exit.
+   * Cancels all calls and watches, and stops renewing leases. After that, only a pending connection attempt can keep
+   * the process alive. gRPC cannot cancel such an attempt, which takes up to two minutes if the host does not answer.
+   * So a program that must exit immediately has to call process.exit.
    */
   close(): void {
     this.#members.close();

@@ -7,7 +7,7 @@ import { tlsHost } from '../../util/tls-host.js';
 
 /** Certificates in PEM format. They may change while pgcm runs. */
 export interface EtcdTls {
-  /** The CA of the etcd members. Undefined: the CAs that Node.js trusts. */
+  /** The CA of the etcd members. Defaults to the CAs that Node.js trusts. */
   readonly ca?: Buffer | undefined;
   readonly cert?: Buffer | undefined;
   readonly key?: Buffer | undefined;

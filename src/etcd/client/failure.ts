@@ -31,7 +31,7 @@ const NOT_SENT = /^(No connection established|Channel closed before call started
 /** A learner (a new etcd member that cannot vote yet) refuses calls. Another member can execute the call. */
 const LEARNER = /not supported for learner/;
 
-/** Converts a gRPC error. */
+/** Converts a gRPC error to a MemberFailure. */
 export function memberFailure(url: string, error: unknown): MemberFailure {
   if (error instanceof MemberFailure) return error;
   if (!isServiceError(error)) {

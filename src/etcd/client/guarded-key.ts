@@ -18,17 +18,17 @@ export type GuardedOutcome =
 
 /**
  * A key that is written with compare-and-swap: etcd applies a write only if nobody has changed the key since this
- * process last read or wrote it. So if the answer to a write is lost, it is safe to repeat the write, even on another
+ * process last read or wrote it. So if the answer to a write is lost, it is safe to retry the write, even on another
  * etcd member. And if a frozen member applies a write late, this write cannot overwrite a newer value. If somebody else
- * has changed the key, this class reads the key and writes again. Without such a conflict, a write takes one round
- * trip.
+ * has changed the key, this class reads the new revision and retries, which overwrites their change. Without such a
+ * conflict, a write takes one round trip.
  *
  * Only one write may run at a time.
  */
 export class GuardedKey {
   readonly key: string;
   readonly #etcd: Etcd;
-  /** The revision of the last known change. 0n: the key does not exist. Undefined: not read yet. */
+  /** The revision of the last known change. It is 0n if the key does not exist, and undefined before the first read. */
   #known: Revision | undefined;
 
   constructor(etcd: Etcd, key: string) {
@@ -48,8 +48,8 @@ export class GuardedKey {
   }
 
   /**
-   * @throws PgcmError `unavailable`, `timed-out`, `aborted`. After these errors, the write may have been applied. The
-   *   next write finds out whether it was applied.
+   * @throws PgcmError `unavailable`, `timed-out`, `aborted`. The write may have been applied despite the error. If so,
+   * the next write notices that the revision has changed.
    */
   async put(
     { value, lease, guard = [], also = [] }: GuardedWrite,

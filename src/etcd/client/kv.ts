@@ -3,14 +3,14 @@ import type { Revision } from '../../domain/route.js';
 
 /** A key in etcd. Its revisions and the id of its lease are 64-bit integers, so they are bigints. */
 export interface KeyValue {
-  /** The name of the key, without the prefix from the option etcd-namespace. */
+  /** The name of the key, without the `etcd-namespace` prefix. */
   readonly key: string;
   readonly value: Buffer;
   /** The revision at which the key was created. It changes if the key is deleted and created again. */
   readonly createRevision: Revision;
   /** The revision at which the key was last changed. */
   readonly modRevision: Revision;
-  /** The lease of the key. 0n: the key has no lease. */
+  /** The ID of the key's lease, or `0n` if it has none. */
   readonly lease: bigint;
 }
 
@@ -18,7 +18,7 @@ export interface KeyValue {
 export type Range = { readonly key: string } | { readonly prefix: string; readonly keysOnly?: boolean };
 
 export type Compare =
-  /** 0n: the key does not exist. */
+  /** To require that the key does not exist, pass `0n` as the revision. */
   | { readonly key: string; readonly modRevision: Revision }
   | { readonly key: string; readonly createRevision: Revision }
   | { readonly key: string; readonly exists: true };
@@ -32,7 +32,7 @@ export interface Txn {
   readonly then: readonly Operation[];
 }
 
-/** Adds the namespace to every key in a request, and removes it from keys in answers. */
+/** Adds the namespace to every key in a request, and removes it from keys in responses. */
 export class Keyspace {
   readonly #namespace: string;
 
@@ -85,7 +85,10 @@ export class Keyspace {
   }
 }
 
-/** The first key after all keys with this prefix. A zero byte means "no end" (see rpc.proto of etcd). */
+/**
+ * Returns the exclusive upper bound of the keys with this prefix. If there is none, returns a zero byte, which etcd
+ * treats as "unbounded" (see etcd's rpc.proto).
+ */
 function endOfPrefix(prefix: Buffer): Buffer {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length -= 1;

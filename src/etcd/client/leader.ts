@@ -7,7 +7,7 @@ export async function answers(member: Member, limits: Limits): Promise<void> {
   await new MaintenanceClient(member.within(limits)).status();
 }
 
-/** @throws MemberFailure `not-sent` if `member` is not the leader. Then another member can be asked */
+/** @throws MemberFailure `not-sent` if `member` is not the leader. The caller can then try another member. */
 export async function requireLeader(member: Member, limits: Limits): Promise<void> {
   const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
   if (leader !== header.member_id) {
@@ -16,8 +16,8 @@ export async function requireLeader(member: Member, limits: Limits): Promise<voi
 }
 
 /**
- * Makes another member of etcd the leader, if `member` is the leader.
- * @returns the name of the new leader. Undefined: `member` was not the leader, or no other member can lead now
+ * If `member` is the etcd leader, transfers leadership to another member.
+ * @returns the name of the new leader, or undefined if `member` was not the leader or no other member can take over
  */
 export async function leadElsewhere(member: Member, limits: Limits): Promise<string | undefined> {
   const caller = member.within(limits);
@@ -32,7 +32,7 @@ export async function leadElsewhere(member: Member, limits: Limits): Promise<str
       await maintenance.moveLeader({ targetID: ID });
       return name;
     } catch (error) {
-      // The member `name` does not work now, or is not allowed to lead yet. So try the next member.
+      // This candidate is down, or is not eligible to be the leader yet. Try the next one.
       if (!(error instanceof MemberFailure)) throw error;
     }
   }

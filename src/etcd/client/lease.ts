@@ -7,7 +7,7 @@ import type { Etcd, LeaseId } from './client.js';
 
 export type LeaseCalls = Pick<Etcd, 'name' | 'closed' | 'grantLease' | 'keepAlive' | 'revokeLease'>;
 
-/** The delay before a failed renewal is repeated. */
+/** The delay before a failed renewal is retried. */
 const RETRY: Milliseconds = 200;
 
 /** A lease counts as lost if it was not renewed for this fraction of its time to live. */
@@ -15,9 +15,9 @@ const COUNTED = 0.9;
 
 /**
  * An etcd lease that is renewed until it is released. The signal `lost` is aborted before the lease can expire in etcd.
- * To guarantee this, the time to live counts from the moment when this process sent the last successful renewal, not
- * from the answer of etcd. A tenth of the time to live is kept as a reserve. Times are measured on the monotonic clock.
- * If somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
+ * To guarantee this, the TTL is counted from when the last successful renewal was sent, not from when etcd answered. A
+ * tenth of the TTL is kept as a safety margin. Times are measured on the monotonic clock. If somebody revokes the lease
+ * in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -26,7 +26,7 @@ export class Lease {
   readonly #lost = new AbortController();
   readonly #stop = new AbortController();
   #timer: NodeJS.Timeout | undefined;
-  /** On the monotonic clock. After this time the lease counts as lost. */
+  /** The lease counts as lost after this time on the monotonic clock. */
   #goodUntil: Milliseconds;
   #lastError = '';
   #keeping: Promise<void> = Promise.resolve();
@@ -52,23 +52,23 @@ export class Lease {
   }
 
   /**
-   * Aborted with a `lock-lost` error when the lease may have ended. Read this property again before each action that
-   * needs the lease: each read checks whether the lease has run out. The timer alone can be late if this process was
-   * frozen or busy.
+   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. Read this property
+   * again before each action that needs the lease: each read checks whether the lease has run out. A timer also checks
+   * this, but can fire late if this process was frozen or busy.
    */
   get lost(): AbortSignal {
     this.check();
     return this.#lost.signal;
   }
 
-  /** The time to live. After this process has died, etcd deletes the keys of the lease after about this time. */
+  /** The time to live. If this process dies, etcd keeps the keys of the lease for about this long. */
   get ttl(): Milliseconds {
     return this.#ttl;
   }
 
   /**
-   * Ends the lease and deletes its keys. This does not abort `lost`.
-   * @throws PgcmError if etcd does not confirm the end of the lease. Then the lease ends when its time to live is over.
+   * Revokes the lease, which deletes its keys. This does not abort `lost`.
+   * @throws PgcmError if etcd does not confirm the revocation. The lease then expires by itself.
    */
   async release(signal: AbortSignal): Promise<void> {
     this.#end();

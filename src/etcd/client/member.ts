@@ -33,9 +33,9 @@ type UnaryMethod = (
 ) => grpc.ClientUnaryCall;
 
 /**
- * One etcd member. This class replaces the connection pool of the library etcd3, which has three problems: after all
- * members were down, its circuit breakers keep refusing calls; it repeats transactions that may have been applied; and
- * calls to a frozen member never end.
+ * One etcd member. This class replaces the connection pool of the etcd3 library, which has three problems. Its circuit
+ * breakers keep refusing calls after etcd has recovered from a total outage. It retries transactions that etcd may
+ * already have applied. And its calls to a frozen member hang forever.
  *
  * If a call gets no answer, the next call uses a new connection.
  */
@@ -55,13 +55,13 @@ export class Member {
     setMaxListeners(0, this.#closed.signal);
   }
 
-  /** Calls through this object end within `limits`. If a call fails, it rejects with a MemberFailure. */
+  /** Returns a Caller that applies `limits` to every call. If a call fails, it rejects with a MemberFailure. */
   within(limits: Limits): Caller {
     return {
       callOptionsFactory: undefined,
       exec: <T>(service: ServiceName, method: string, payload: unknown) =>
         this.#withToken(limits, (metadata) => this.#unary<T>(service, method, payload, metadata, limits)),
-      // For streams. The caller must end its stream when its signal or `closed` is aborted.
+      // Used for streams. Whoever opens a stream must close it when `limits.signal` or `this.closed` is aborted.
       withConnection: async (service, work) => {
         const metadata = await this.#metadata(limits);
         return work({ resource: this, client: serviceClient(service, this.#open()), metadata });
@@ -107,21 +107,21 @@ export class Member {
     return this.#channel;
   }
 
-  /** Repeats a call once if etcd did not accept the token. That is safe, because etcd has not executed the call. */
+  /** Retries a call once if etcd rejected the login token. That is safe, because etcd has not executed the call. */
   async #withToken<T>(limits: Limits, call: (metadata: grpc.Metadata) => Promise<T>): Promise<T> {
     const metadata = await this.#metadata(limits);
     try {
       return await call(metadata);
     } catch (error) {
       if (!(error instanceof MemberFailure)) throw error;
-      // Without a token, etcd uses the name in the client certificate as the user. If authentication is enabled while
-      // we are connected, etcd therefore reports "permission denied" instead of a missing token.
+      // Without a token, etcd uses the name in the client certificate as the user. So if someone turns on
+      // authentication after we have connected, etcd reports "permission denied" instead of a missing token.
       const noToken = this.#options.auth !== undefined && metadata.get('token').length === 0;
       const denied = noToken && error.message.includes('permission denied');
       if (error.kind !== 'bad-token' && !denied) throw error;
       if (this.#options.auth === undefined) {
         // etcd refuses a call that arrives while an administrator changes etcd's users. The client certificate is still
-        // valid, so repeat the call.
+        // valid, so retry the call.
         if (error.message.includes('revision of auth store is old')) return await call(metadata);
         throw new MemberFailure(
           'refused',
@@ -142,7 +142,7 @@ export class Member {
     return metadata;
   }
 
-  /** All waiting calls share one login, so the login must not end when a single call is aborted. */
+  /** All waiting calls share one login, so aborting one call must not cancel the login. */
   #sharedToken(limits: Limits): Promise<string> {
     const { auth } = this.#options;
     if (auth === undefined) return Promise.resolve('');

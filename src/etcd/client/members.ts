@@ -11,7 +11,7 @@ import type { Limits, Member } from './member.js';
 export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
 
 /**
- * The delay before a call is retried if etcd was reachable but could not execute it, for example during an election.
+ * The retry delay when etcd is reachable but cannot serve requests, for example during a leader election.
  */
 const ROUND_PAUSE: Milliseconds = 50;
 
@@ -39,7 +39,7 @@ export class Members {
   readonly #closed = new AbortController();
   readonly #onMove = new Set<(url: string) => void>();
 
-  /** @param open creates the objects for members at these URLs */
+  /** @param open creates a `Member` for each URL */
   constructor(
     members: readonly Member[],
     timeout: Milliseconds,
@@ -60,8 +60,8 @@ export class Members {
   /**
    * Adds new members from etcd's member list. Reads this list at most once a minute.
    *
-   * pgcm uses the list only if it contains the URL that pgcm is connected to. Otherwise pgcm probably reaches etcd
-   * through a proxy or another network, and cannot reach the URLs in the list.
+   * pgcm uses the list only if it contains the URL that pgcm is connected to. If that URL is missing, pgcm probably
+   * reaches etcd through a proxy or another network, and cannot reach the URLs in the list.
    */
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     const current = this.#current;
@@ -91,7 +91,10 @@ export class Members {
     return this.#rounds(what, signal, monotonic() + timeout, call);
   }
 
-  /** From now on, prefers members on hosts with a low rank. Switches to a member with a lower rank if one answers. */
+  /**
+   * Sets the order of preference: the host with the lowest `rank` is tried first. If a member that is preferred over
+   * the current one answers `probe`, switches to it right away.
+   */
   async prefer(
     rank: (host: string) => number,
     signal: AbortSignal,
@@ -127,12 +130,12 @@ export class Members {
     return answers.flat();
   }
 
-  /** When a member last answered a call. Undefined: never. */
+  /** The time of the most recent answer from any member, or undefined if none has answered yet. */
   get heardAt(): Milliseconds | undefined {
     return this.#heardAt;
   }
 
-  /** The member that answered last. */
+  /** The member that answered most recently. */
   get current(): Member {
     const member = this.#current ?? this.#members[0];
     if (member === undefined) throw new PgcmError('internal', 'etcd: no member is known');
@@ -142,7 +145,7 @@ export class Members {
   /**
    * For calls that must not be repeated. First tests the member with `probe`, so that the call is not sent to a frozen
    * member. Skips this test if the member has just answered another call.
-   * @throws PgcmError like `repeatable`, or `in-doubt`: the call was sent, but there was no answer
+   * @throws PgcmError `in-doubt` if the call was sent but not answered; otherwise the same codes as `repeatable`
    */
   async once<T>(
     what: string,
@@ -216,7 +219,7 @@ export class Members {
     }
   }
 
-  /** Asks one member after the other, without waiting long for each. The first answer counts. */
+  /** Sends the call to one member after another, a short delay apart, until one answers. The first answer wins. */
   #round<T>(signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<Outcome<T>> {
     const order = this.#order();
     const patience = Math.min(500, this.#timeout / (order.length + 1));
@@ -232,7 +235,7 @@ export class Members {
         dropNext();
         signal.removeEventListener('abort', onAbort);
         finish();
-        // Pass a reason. Otherwise Node creates an error with a stack trace for each call to etcd.
+        // Passing an abort reason saves Node the cost of creating an error with a stack trace.
         if (asked > 1) losers.abort('another member has answered');
       };
       const ask = (): void => {

@@ -8,8 +8,8 @@ interface Asked<R> {
 }
 
 /**
- * Sends reads to etcd in one call if they are requested in the same turn of the event loop. This reduces the load on
- * etcd: after an outage, thousands of pgcm processes may reread all their keys at the same moment.
+ * Batches all reads from the same turn of the event loop into a single etcd call. This reduces the load on etcd: after
+ * an outage, thousands of pgcm processes may reread all their keys at the same moment.
  */
 export class ReadTogether<R> {
   readonly #read: (ranges: readonly Range[]) => Promise<readonly R[]>;
@@ -34,7 +34,7 @@ export class ReadTogether<R> {
       const results = await this.#read(asked.map(({ range }) => range));
       asked.forEach(({ resolve }, index) => resolve(results[index] as R));
     } catch (error) {
-      // If the user may not read one of the keys, etcd refuses the whole call. So read each key separately.
+      // etcd rejects the whole batch if access to any one key is denied. Fall back to separate reads.
       if (asked.length > 1 && describeError(error).includes('permission denied')) {
         for (const one of asked)
           this.#read([one.range]).then(([result]) => one.resolve(result as R), one.reject);

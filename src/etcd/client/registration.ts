@@ -33,7 +33,7 @@ const TTL: Milliseconds = 10_000;
 /** The delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
 const BACKOFF: Backoff = { min: 50, max: 500 };
 
-/** The time between two reads of the key. These reads find changes that the watch has not reported. */
+/** How often to poll the key, in case the watch has missed a change. */
 const POLL_INTERVAL: Milliseconds = 60_000;
 
 /**
@@ -110,7 +110,7 @@ export class LeasedRegistration<T> implements Registration<T> {
     );
     await this.#write(lease, own, stop.signal);
     for (const end of [signal, lost]) end.removeEventListener('abort', onEnd);
-    // `following` rejects if the client was closed. Then the lease cannot be released anyway.
+    // The watch fails if the etcd client was closed. Ignore that error: #release() checks for a closed client itself.
     await following.catch(() => undefined);
     if (!lost.aborted) await this.#release(lease);
   }
@@ -128,8 +128,8 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // This write has no extra conditions. So `guarded` (a condition failed) can only mean that another process
-        // created the key and deleted it again during this write. Write again.
+        // The outcome 'guarded' means that a transaction condition failed. We pass no conditions of our own, so another
+        // process must have created and deleted the key during this write. Retry.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);
@@ -177,13 +177,13 @@ export class LeasedRegistration<T> implements Registration<T> {
 
 /**
  * If another process has overwritten the key, this process waits for this long before it writes the key again. Without
- * this delay, two processes with the same key would overwrite the key all the time.
+ * this delay, two processes with the same key would overwrite each other in a tight loop.
  */
 const TAKEN: Backoff = { min: 1_000, max: 10_000 };
 
 /**
  * Decides whether a registration must be written again. It compares our last write with what the watch reports. The
- * watch may report our write before the answer to this write arrives.
+ * watch may report our write before etcd has acknowledged it.
  */
 export class RegisteredKey {
   #written: { readonly text: string; readonly revision: Revision } | undefined;
@@ -205,7 +205,10 @@ export class RegisteredKey {
     return this.#isLost() && this.#seen?.kv !== undefined;
   }
 
-  /** Call this after etcd was restored from a backup. The state may be lost then, and must be written again. */
+  /**
+   * Call this after etcd was restored from a backup. The restore may have undone our last write, so the key must be
+   * written again.
+   */
   forget(): void {
     this.#written = undefined;
   }
@@ -220,7 +223,7 @@ export class RegisteredKey {
     this.#written = { text, revision };
   }
 
-  /** @returns how long to wait before writing `text`. Undefined: `text` is already in etcd. */
+  /** @returns how long to wait before writing `text`, or undefined if it is already in etcd */
   dueIn(text: string, now: Milliseconds): Milliseconds | undefined {
     if (this.#written?.text !== text) return 0;
     if (!this.#isLost()) return undefined;

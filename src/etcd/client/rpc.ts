@@ -21,13 +21,13 @@ const serviceClients = loadServices();
 function loadServices(): Readonly<Record<string, ServiceClient>> {
   const file = createRequire(import.meta.url).resolve('etcd3/proto/rpc.proto');
   const loaded = grpc.loadPackageDefinition(
-    // To match the types of etcd3: int64 is text, and fields have the names from the .proto file.
+    // The types of etcd3 expect int64 values as strings, and field names spelled as in the .proto file.
     loadSync(file, { keepCase: true, longs: String, enums: String, defaults: true, oneofs: true }),
   );
   return loaded['etcdserverpb'] as unknown as Readonly<Record<string, ServiceClient>>;
 }
 
-/** A client for one service of a member. All clients of a member share its connection. */
+/** A client for one gRPC service of an etcd member. All clients for that member share one connection. */
 export function serviceClient(name: ServiceName, channel: grpc.Channel): grpc.Client {
   const Client = serviceClients[name];
   if (Client === undefined) throw new Error(`etcd3's rpc.proto has no service ${name}`);
@@ -52,7 +52,7 @@ export function channelOptions({ keepAliveTime, keepAliveTimeout }: KeepAlive): 
     'grpc.keepalive_timeout_ms': keepAliveTimeout,
     // Each channel has its own connection. A shared connection could still be trying to reach a host that is down.
     'grpc.use_local_subchannel_pool': 1,
-    // Connect again quickly. By default, gRPC waits up to two minutes.
+    // Reconnect quickly. By default, gRPC waits up to two minutes.
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 500,
     // Ignore the environment variable http_proxy, which is meant for the web.

@@ -15,7 +15,7 @@ export interface WatchRequest {
 /** One watch on the stream. It only receives its own events. */
 export interface Watcher {
   readonly request: WatchRequest;
-  /** @param revision the newest revision of the member */
+  /** @param revision the current revision on the etcd member */
   onCreated(revision: Revision): void;
   onEvents(events: IWatchResponse['events']): void;
   /** Called after the last event. */
@@ -29,13 +29,13 @@ type GrpcStream = Awaited<ReturnType<WatchClient['watch']>>;
  * stream per watch. It also needs only one heartbeat: a "progress request", which etcd answers even if no key has
  * changed. When the stream ends, all its watches end.
  *
- * etcd confirms new watches in the order of the requests. The answer contains the id of the watch.
+ * etcd confirms new watches in the order in which they were requested. Each confirmation contains the watch ID.
  */
 export class SharedStream {
   readonly #member: Member;
   readonly #stream: GrpcStream;
   readonly #life: SignOfLife;
-  /** Watches that were requested but not confirmed yet. Undefined: the watch is no longer needed. */
+  /** Watches that were requested but not confirmed yet. An entry is undefined if its watch has since been removed. */
   readonly #asked: (Watcher | undefined)[] = [];
   readonly #watchers = new Map<string, Watcher>();
   #isUsable = true;
@@ -128,8 +128,8 @@ export class SharedStream {
   }
 
   /**
-   * Ends a watch that etcd has cancelled. etcd sends the same message for a watch that this process has removed. Then
-   * there is nothing to do.
+   * Ends a watch that etcd has cancelled. etcd also reports a cancellation after `remove()`, but that report is
+   * ignored.
    */
   #onCanceled(response: IWatchResponse): void {
     const watcher = this.#watchers.get(response.watch_id);
@@ -139,7 +139,7 @@ export class SharedStream {
     watcher.onEnd(canceled(this.#member, response));
   }
 
-  /** etcd has refused a watch, perhaps because the login token has expired. So new watches need a new stream. */
+  /** Called when etcd refuses a watch. This stream's auth token may have expired, so new watches need a new stream. */
   #refused(): void {
     this.#isUsable = false;
   }
@@ -169,25 +169,26 @@ function canceled(member: Member, { compact_revision, cancel_reason }: IWatchRes
     return new MemberFailure(
       'no-answer',
       member.url,
-      `etcd has already deleted the changes before revision ${compact_revision}`,
+      `etcd has already compacted its history before revision ${compact_revision}`,
     );
   }
-  // etcd also cancels a watch when the login token has expired. The next read notices that and gets a new token.
+  // etcd also cancels a watch when the auth token has expired. The client gets a new token the next time it reads a
+  // key.
   const reason = cancel_reason === '' ? 'etcd gave no reason' : cancel_reason;
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
 }
 
 /** The time between two progress requests. */
 const INTERVAL: Milliseconds = 2_000;
-/** How long the answer may take. A healthy member answers much faster. The additional time is for a busy member. */
+/** The timeout for a progress request. It is generous, so that a busy etcd member is not mistaken for a frozen one. */
 const TIMEOUT: Milliseconds = 1_500;
 
-/** Whether a member answers progress requests. Versions before 3.4 never do. */
+/** Whether a member answers progress requests. etcd versions before 3.4 never do. */
 interface Habit {
   answers: 'not-known' | 'yes' | 'never';
 }
 
-/** Finds frozen members. A frozen member keeps its connection open, but does not answer. */
+/** Detects a frozen etcd member. A frozen member keeps its connection open, but does not answer. */
 class SignOfLife {
   readonly #ask: () => void;
   readonly #onSilence: (text: string) => void;
@@ -223,9 +224,9 @@ class SignOfLife {
     this.#ask();
     if (this.#habit.answers === 'never' || this.#patience !== undefined) return;
     this.#patience = patientTimer(TIMEOUT, () => {
-      // A member that has never answered may be frozen, or its version may be too old to answer. To support old
-      // versions, only the first timeout ends the stream. On later streams, there is no timeout until the member has
-      // answered once.
+      // A member that has never answered may be frozen, or its version may be too old to answer. End this stream in
+      // case the member is frozen, but assume from now on that it runs an old version. Later streams to this member
+      // have no timeout until it answers a progress request.
       if (this.#habit.answers === 'not-known') this.#habit.answers = 'never';
       this.#onSilence(`this member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });

@@ -24,10 +24,10 @@ export class View {
    * Replaces all keys with the result of a linearizable read.
    *
    * @param revision the revision of the read
-   * @param before `asOf` when the read began
+   * @param before the revision that this view had when the read began
    * @param written the revision of the last write that etcd had confirmed before the read began
-   * @returns `stale`: the watch has already delivered a newer state, so nothing was replaced. `restored`: etcd was
-   * restored from a backup or created anew, so the view now contains only the result of this read
+   * @returns `stale` if the read was ignored, because the watch has already delivered a newer state. Returns `restored`
+   * if etcd was restored from a backup or recreated. In that case the read wins, even with a lower revision.
    */
   replace(
     keys: readonly KeyValue[],
@@ -46,10 +46,10 @@ export class View {
   }
 
   /**
-   * Detects that etcd was restored from a backup. This view knows every change up to revision `before`. So if a read
-   * returns an unknown change from that period, etcd's history was replaced. This check works even if new writes have
-   * already raised etcd's revision above `before`. The cluster id of etcd does not show a restore, because it can stay
-   * the same.
+   * Detects that etcd was restored from a backup. This view knows every change up to its own revision. So if a read
+   * returns an unknown change at or below that revision, etcd's history was replaced. This works even if new writes
+   * have already taken etcd past that revision. Comparing cluster IDs would not work, because a restore can keep the
+   * ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
     // The watch has delivered changes during the read. So this view cannot be compared with the result of the read.
@@ -64,7 +64,7 @@ export class View {
 
   /** Applies the changes that are newer than this state. @returns whether there were any */
   apply(changes: readonly Change[]): boolean {
-    // Compare with the old revision, because all changes of one transaction have the same revision.
+    // All changes of a transaction share one revision. Save `asOf` now, or the loop would apply only the first of them.
     const known = this.#asOf;
     let changed = false;
     for (const change of changes) {
@@ -73,7 +73,8 @@ export class View {
       changed = true;
       if (change.kind === 'put') this.#keys.set(change.kv.key, change.kv);
       else this.#keys.delete(change.key);
-      // Do not use the revision in the header of the message, because changes with lower revisions may still follow.
+      // Do not use the revision in the header of the watch response, because changes with lower revisions may still
+      // follow.
       if (revision > this.#asOf) this.#asOf = revision;
     }
     return changed;

@@ -12,19 +12,19 @@ export type Change =
 export interface WatchStream {
   /** The member that serves this watch. */
   readonly url: string;
-  /** Resolves with the reason when the watch has ended. Never rejects. */
+  /** Resolves when the watch ends. The value says why it ended. Never rejects. */
   readonly ended: Promise<MemberFailure>;
-  /** @param why the reason that `ended` reports */
+  /** Ends the watch. `ended` then reports the `why` argument as the reason. */
   close(why?: string): void;
 }
 
 /**
  * Watches keys on one etcd member, beginning at a revision. After the watch has ended, the caller has to read the keys
- * and open a new watch. This function does not use the watcher of the library etcd3, because that watcher continues by
- * itself after a failure, and can lose changes without an error.
+ * and open a new watch. This function does not use the etcd3 library's watcher, which reconnects automatically after a
+ * failure and can silently miss changes.
  *
- * The watch ends when the member loses its leader (`hasleader` in etcd), and when the member no longer answers
- * heartbeats (etcd's progress requests). Heartbeats are needed because a frozen member keeps its connection open.
+ * The watch ends when the member loses its leader (`hasleader` in etcd) or stops answering heartbeats (etcd's progress
+ * requests). Heartbeats are needed because a frozen member keeps its connection open.
  *
  * @param limits the timeout applies until etcd confirms the watch; the signal ends the watch at any time
  * @returns the watch, after etcd has confirmed it
@@ -99,7 +99,7 @@ const streams = new WeakMap<Member, Promise<SharedStream>>();
 async function streamOf(member: Member, timeout: number): Promise<SharedStream> {
   for (;;) {
     const known = streams.get(member);
-    // Other callers will share this stream, so it must not end with the signal of this caller.
+    // Other callers will share this stream, so this caller's abort signal must not close it.
     const opening = known ?? SharedStream.open(member, { signal: member.closed, timeout });
     if (known === undefined) streams.set(member, opening);
     const forget = (): void => {

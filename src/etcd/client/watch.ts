@@ -14,7 +14,7 @@ import { View } from './view.js';
 import type { Change, WatchStream } from './watch-stream.js';
 
 export interface ReadOptions {
-  /** The time between two reads of a watched key (etcd-stream-poll-interval). */
+  /** How often a key is polled, in addition to being watched (etcd-stream-poll-interval). */
   readonly pollInterval: Milliseconds;
   /** The time limit for one read (etcd-get-timeout). */
   readonly getTimeout: Milliseconds;
@@ -24,41 +24,41 @@ export interface FollowOptions extends ReadOptions {
   readonly range: Range;
   readonly log: Log;
   /**
-   * The revision of the caller's last write. A restore of etcd from a backup may undo this write before the watch has
-   * reported it. With this revision, `follow` still notices the restore.
+   * Returns the revision of the caller's last write. If etcd later reports a lower revision, `follow()` knows that etcd
+   * was restored from a backup, even if the watch never saw that write.
    */
   readonly written?: (() => Revision | undefined) | undefined;
-  /** Called when the watch ended or a read failed. */
+  /** Called when the watch breaks or a read fails. */
   readonly onTrouble?: (() => void) | undefined;
 }
 
 export interface Followed {
   readonly kvs: readonly KeyValue[];
-  /** The revision of this state. */
+  /** The etcd revision as of which `kvs` is current. */
   readonly revision: Revision;
   /**
-   * True if etcd was restored from a backup or recreated after the last report. So this state may be older than the
-   * last reported state. Do not compare its revision with earlier revisions.
+   * True if etcd was restored from a backup or recreated since the previous call to `onState`. The data may then be
+   * older than in that call. Do not compare its revision with earlier revisions.
    */
   readonly restored: boolean;
 }
 
-/** The delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
+/** The retry delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
 const BACKOFF: Backoff = { min: 20, max: 500 };
 
 /** After a watch has worked for this long, the retry delay is reset to its minimum. */
 const STEADY: Milliseconds = 5_000;
 
-/** While a problem lasts, its message is logged again after this time. */
+/** The minimum interval between identical log messages. */
 const REPEAT_LOG: Milliseconds = 60_000;
 
 /**
- * Reports the state of a key, or of all keys under a prefix: immediately, and after every change. Fast changes may be
- * reported together. This function reads the keys, watches them from the next revision on, and reads them again after
- * each poll interval. After a failure, it reads the keys again and opens a new watch.
+ * Follows one key, or all keys under a prefix. Calls `onState` with the initial state, and again after every change.
+ * Changes in quick succession may be batched into one call. This function first reads the keys, and then watches them
+ * from the next revision on. It also polls them. After a failure, it reads the keys again and opens a new watch.
  *
- * Ends when the signal is aborted. Problems with etcd are only logged. Throws if `onState` throws, or if the client was
- * closed (`aborted`).
+ * Returns when the signal is aborted. etcd errors are logged, not thrown. Throws if `onState` throws, or if the etcd
+ * client was closed (error code `aborted`).
  */
 export async function follow(
   etcd: Etcd,
@@ -75,7 +75,7 @@ class Follower {
   readonly #onState: (state: Followed) => void;
   readonly #view = new View();
   readonly #logged = new Map<EventName, { readonly text: string; readonly at: Milliseconds }>();
-  /** The error of onState, if it has thrown one. */
+  /** The error that `onState` threw, if any. */
   #thrown: { readonly error: unknown } | undefined;
 
   constructor(etcd: Etcd, options: FollowOptions, onState: (state: Followed) => void) {
@@ -123,8 +123,8 @@ class Follower {
     const onChanges = (changes: readonly Change[]): void => {
       if (stopped() || !this.#view.apply(changes) || due) return;
       due = true;
-      // Changes that arrive together are reported once, because hundreds of proxies may write at the same time. Report
-      // them even if this watch has just ended: they are already in `#view`, so the next read would not find them new.
+      // Batch changes that arrive together, because hundreds of proxies may write at the same time. Report them even if
+      // this watch has just ended: they are already in `#view`, so the next read would see no change to report.
       setImmediate(() => {
         due = false;
         if (!signal.aborted) this.#report({ stop });
@@ -148,7 +148,7 @@ class Follower {
         next: 'reading again',
       });
     }
-    // This also ends a read that is still running.
+    // This also cancels any read in progress.
     stop.abort();
     await polling;
   }
@@ -198,7 +198,7 @@ class Follower {
         log.warn(
           events.etcdRestored,
           { key: nameOf(range), revision, before },
-          'etcd was restored from a backup, or was created again: pgcm has read this key again',
+          'etcd was restored from a backup, or recreated: pgcm has reread this key',
         );
         this.#report({ restored: true });
         break;
@@ -215,14 +215,16 @@ class Follower {
     try {
       this.#onState({ kvs: this.#view.keys, revision: this.#view.asOf, restored });
     } catch (error) {
-      // Keep the error for `run`, which throws it. This method may be called by an event of a stream, where nobody
-      // would catch the error.
+      // Keep the error for `run`, which throws it. This method may run in an event callback, where nothing would catch
+      // the error.
       this.#thrown ??= { error };
       stop?.abort();
     }
   }
 
-  /** Logs the same text only once a minute. During an outage of etcd there are two attempts each second. */
+  /**
+   * Logs the same text only once a minute. Otherwise an etcd outage, with two retries per second, would flood the log.
+   */
   #logOnceAMinute(level: 'info' | 'warn', event: EventName, text: string, fields: Fields = {}): void {
     const last = this.#logged.get(event);
     if (last?.text === text && monotonic() - last.at < REPEAT_LOG) return;

@@ -29,7 +29,7 @@ export const listedMember = new JsonRecord<ListedMember>(
   4_096,
   object({
     name: name('The name of the member.'),
-    host: id('A random text that identifies the host, even if another host has the same member-name.'),
+    host: id('A random ID that identifies the host, even if another host has the same member-name.'),
     address: z
       .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
       .meta({ description: 'The IP address of the host.' }),
@@ -44,11 +44,11 @@ export const memberReport = new JsonRecord<MemberReport>(
   object({
     name: name('The name of the member.'),
     state: text(64, 'The state of its PostgreSQL.'),
-    primary_of: count('The timeline that the member writes. 0: the member is no primary, or its disk hangs.'),
-    streams: flag('Whether the member is a standby that receives WAL.'),
-    record: count(
-      'The timeline in the newest record that the member has seen. This record says who may be promoted.',
+    primary_of: count(
+      'The timeline on which the member is the primary. It is 0 if the member is not a primary, or if its disk hangs.',
     ),
+    streams: flag('Whether the member is a standby that receives WAL.'),
+    record: count('The timeline in the newest entitlement record that the member has seen.'),
     position: z
       .codec(z.string(), z.bigint(), {
         decode: (value) => parsePosition(value) ?? 0n,
@@ -56,13 +56,13 @@ export const memberReport = new JsonRecord<MemberReport>(
       })
       .meta({
         description:
-          'How much WAL the standby had when it last lost contact with the primary. 0/0: not known.',
+          'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
       }),
     asks: count(
-      'The number of the last question to the primary. A member asks if it cannot reach the host of the primary. 0: none.',
+      'When the host of the primary is unreachable, the member sends a liveness check through etcd. This is the sequence number of its last check, or 0 if it has sent none.',
     ),
-    answers: count('The highest number of a question that the primary has answered.'),
-    doing: text(1_000, 'What the member does or waits for.'),
+    answers: count('The sequence number of the last liveness check that this primary has answered.'),
+    doing: text(1_000, 'What the member is doing or waiting for.'),
   }),
 );
 

@@ -28,8 +28,8 @@ const json = z.object({
   claimant: z
     .string()
     .regex(new RegExp(`^$|${MEMBER_NAME.source}`))
-    .meta({ description: 'The member that is being promoted. Empty: none.' }),
-  claimed: count('The timeline that is reserved for this promotion. 0: none.'),
+    .meta({ description: 'The member that is being promoted, or an empty string if there is none.' }),
+  claimed: count('The timeline that is reserved for this promotion, or 0 if there is none.'),
   entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
     description:
       'The members that have every acknowledged commit, including the primary. Each name has a value: the WAL position ' +
@@ -63,9 +63,9 @@ export const entitlement = new JsonRecord(
 );
 
 /**
- * The record of who may be promoted, in etcd. A write of this key is never repeated. If the answer to a write is lost,
- * an etcd member that was frozen may still apply the write much later. So `write` returns `in-doubt`, and the caller
- * decides what to do.
+ * Stores the entitlement record (the members that may be promoted) in etcd. This class never retries a write. If a
+ * write gets no answer, its outcome is unknown: a frozen etcd member may wake up and apply it much later. So `write`
+ * returns `in-doubt`, and the caller decides what to do.
  */
 export class EtcdEntitlementStore implements EntitlementStore {
   readonly #etcd: Etcd;
@@ -89,8 +89,8 @@ export class EtcdEntitlementStore implements EntitlementStore {
       this.#etcd,
       { ...this.#options, range: { key: keys.entitlement }, log: this.#log },
       ({ kvs, restored }) => {
-        // After a restore from a backup, the revision may be lower. Callers of `follow` ignore records with a lower
-        // revision. So report a missing record first. After that, the callers accept any revision.
+        // When etcd is restored from a backup, its revision can go backwards, and callers of `follow` would ignore the
+        // record as stale. So report a missing record first. After that, the callers accept any revision.
         if (restored) onReading({ kind: 'missing', revision: 0n });
         const reading = readingOf(kvs[0]);
         if (reading.kind === 'missing' && last?.kind === 'missing') return;

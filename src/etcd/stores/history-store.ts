@@ -24,7 +24,7 @@ export const finding = object({
     ['forbids', 'overridable', 'notice'],
     'forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice: for information.',
   ),
-  kind: text(64, 'A fixed word for programs, such as no-quorum.'),
+  kind: text(64, 'A stable, machine-readable identifier, such as no-quorum.'),
   subject: text(256, 'The host, proxy or member concerned. Empty for the whole cluster.'),
   text: text(1_000, 'What was found.'),
   way_out: text(1_000, 'What the administrator can do. May be empty for a notice.'),
@@ -37,7 +37,7 @@ export function exitStatus(description: string): z.ZodNumber {
 
 const member = object({
   name: text(256, 'The name of the member in the cluster manager.'),
-  address: text(64, 'The address for clients.'),
+  address: text(64, 'The address that clients connect to.'),
 });
 
 export const switchoverReport = new JsonRecord(
@@ -52,39 +52,40 @@ export const switchoverReport = new JsonRecord(
     outcome: text(64, 'The result in one word.'),
     status: exitStatus('The exit status of the command.'),
     message: text(8_000, 'The result, and the state of the cluster afterwards.'),
-    from: member.optional().meta({ description: 'The primary at the start. Missing: not known.' }),
-    to: member.optional().meta({ description: 'The new primary. Missing: not known.' }),
+    from: member.optional().meta({ description: 'The primary at the start. Omitted if unknown.' }),
+    to: member.optional().meta({ description: 'The new primary. Omitted if unknown.' }),
     steps: list(
       object({
         name: text(64, 'The name of the step, as in the log.'),
         ms: duration('How long the step took.'),
-        error: text(2_000, 'Why the step failed. Empty: the step succeeded.'),
+        error: text(2_000, 'Why the step failed. Empty if it succeeded.'),
       }),
       100,
       'Every step that was started, in order.',
     ),
     findings: list(finding, 200, 'What the checks found.'),
     forced: flag('Whether the switchover was started with --force.').default(false),
-    pause_ms: duration('The time from the first pause until all clients continued. 0: no client was paused.'),
+    pause_ms: duration(
+      'The time from the start of the pause until all clients were resumed, or 0 if there was no pause.',
+    ),
     longest_wait_ms: duration(
-      'The longest wait of a client, as PgBouncer saw it. Missing: not known.',
+      'The longest wait of a client, as PgBouncer saw it. Omitted if unknown.',
     ).optional(),
   }),
 );
 
 /**
- * How many reports are kept. etcd allows 128 operations in a transaction, so one transaction can delete this many
- * reports.
+ * How many reports are kept. It is also the most that `add` deletes at once, so it must stay below etcd's limit of 128
+ * operations per transaction.
  */
 const KEPT = 100;
 
 /**
- * The reports of finished switchovers in etcd, in the order in which etcd received them. Dates are not used, because
- * clocks jump.
+ * The reports of finished switchovers in etcd, in the order in which etcd received them. They are not sorted by
+ * timestamp, because clocks can jump.
  *
- * The report is the only thing that a switchover writes without the failover lock. It cannot require the lock, because
- * the switchover has already released or lost the lock by then. Each report has its own key, so no switchover
- * overwrites the report of another one.
+ * The report is the only thing that a switchover writes without holding the failover lock. By then, the lock has
+ * already been released or lost. Each report has its own key, so no switchover overwrites the report of another one.
  */
 export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   readonly #etcd: Etcd;

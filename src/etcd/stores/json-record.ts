@@ -11,7 +11,7 @@ export { object, sparse } from '../../util/wire-object.js';
  * TypeScript types. docs/records.md is generated from this schema.
  */
 export class JsonRecord<T, Json = unknown> {
-  /** For messages: `pause request`. */
+  /** What error messages call this record, for example `pause request`. */
   readonly name: string;
   readonly schema: z.ZodType<T, Json>;
   readonly #maxBytes: number;
@@ -24,8 +24,8 @@ export class JsonRecord<T, Json = unknown> {
   }
 
   /**
-   * @param where the key, for the message
-   * @throws PgcmError `invalid-answer` that names the wrong fields
+   * @param where the etcd key to name in error messages
+   * @throws PgcmError `invalid-answer`, with a message that lists the invalid fields
    */
   parse(value: Buffer, where: string): T {
     const refuse = (why: string): PgcmError =>
@@ -61,13 +61,14 @@ function describeIssues({ issues }: z.ZodError): string {
 }
 
 /*
- * The functions below define the types of fields. Long lists and long texts for people are shortened, so that a long
- * error message cannot prevent a record from being written or read. Values that programs act on (ids, revisions, kinds)
- * are refused when they are wrong.
+ * The functions below define the types of fields. Long lists and long human-readable texts are truncated, so that a
+ * long error message cannot prevent a record from being written or read. Values that programs act on (ids, revisions,
+ * kinds) are rejected if they are invalid.
  */
 
 /**
- * Text for people: on one line, without control characters, and shortened. Such a text may be printed on a terminal.
+ * Human-readable text, truncated to `max` characters. Line breaks and control characters are replaced with spaces, so
+ * the text is safe to print on a terminal.
  */
 export function text(max: number, description: string): z.ZodString {
   return z
@@ -125,7 +126,7 @@ export function choice<const T extends readonly string[]>(
   return z.enum(values).meta({ description });
 }
 
-/** RFC 3339. For people only: clocks jump, so the program never calculates with dates. */
+/** An RFC 3339 timestamp, for display only. pgcm never calculates with it, because clocks can jump. */
 export function date(description: string): z.ZodISODateTime {
   return z.iso.datetime({ offset: true }).meta({ description });
 }
@@ -146,15 +147,15 @@ export function revision(description: string): z.ZodType<Revision, string> {
 
 export interface RecordReading<T> {
   readonly values: readonly T[];
-  /** One text for each value that could not be read. */
+  /** One error message for each value that could not be read. */
   readonly problems: readonly string[];
 }
 
 type Parsed<T> = { readonly value: T } | { readonly problem: string };
 
 /**
- * Reads all records under a prefix. It parses only keys that have changed since the last call: a command that watches
- * 200 proxies receives all 200 records whenever one of them changes.
+ * Reads all records under a prefix. It parses only keys that have changed since the last call. This saves work, because
+ * a command that watches 200 proxies receives all 200 records whenever one of them changes.
  */
 export class RecordReader<T> {
   readonly #record: JsonRecord<T>;
@@ -162,7 +163,10 @@ export class RecordReader<T> {
   readonly #idOf: (value: T) => string | undefined;
   #parsed = new Map<string, { readonly revision: Revision; readonly parsed: Parsed<T> }>();
 
-  /** @param idOf returns a record's id. The key must be the prefix plus this id. Without an id, any key is valid. */
+  /**
+   * @param idOf returns a record's id. The key must be the prefix plus this id. If `idOf` returns undefined, the key is
+   * not checked.
+   */
   constructor(
     record: JsonRecord<T>,
     prefix: string,
@@ -173,7 +177,7 @@ export class RecordReader<T> {
     this.#idOf = idOf;
   }
 
-  /** Keeps the order of the keys. */
+  /** Returns the records in the same order as `kvs`. */
   read(kvs: readonly KeyValue[]): RecordReading<T> {
     const before = this.#parsed;
     this.#parsed = new Map();

@@ -38,8 +38,8 @@ export const lockHolder = new JsonRecord(
 );
 
 /**
- * Reads who holds the lock. Undefined if the value is empty or was not written by pgcm. pgsql-cluster-manager writes no
- * value, but its lock is just as valid.
+ * Reads who holds the lock. Returns undefined if the value is empty or was not written by pgcm. The lock is still held
+ * in that case: pgsql-cluster-manager, for example, writes an empty value.
  */
 export function parseHolder(value: Buffer): LockHolder | undefined {
   try {
@@ -53,8 +53,8 @@ export function parseHolder(value: Buffer): LockHolder | undefined {
 const NO_NAME = 'an unknown process, probably pgsql-cluster-manager';
 
 /**
- * Describes the holder to a caller of the API. Leaves out the switchover's id and the lock's revision, because a caller
- * who knows both could impersonate that switchover.
+ * Describes the holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the lock's revision,
+ * because a caller who knows both could impersonate that switchover.
  */
 export function describeHolder(owner: KeyValue): string {
   const holder = parseHolder(owner.value);

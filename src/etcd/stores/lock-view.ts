@@ -38,8 +38,8 @@ export class EtcdLockView implements LockView {
     if (kv === undefined) return 'gone';
     const lease = kv.lease === 0n ? 'ended' : await this.#watchLease(kv.lease, signal);
     if (lease === 'renewed') return 'alive';
-    // Here, nobody renews the lease of the key, or the key has no lease. So delete the key. If the lease has already
-    // ended, etcd has deleted the key itself.
+    // The key has no lease, or its lease is no longer being renewed, so delete it. If the lease has expired, etcd has
+    // already deleted the key.
     const compare = [{ key: lock.key, createRevision: lock.revision }];
     const then = [{ delete: lock.key }];
     const { succeeded } = await this.#etcd.repeatableTxn({ compare, then }, signal);
@@ -52,9 +52,8 @@ export class EtcdLockView implements LockView {
   }
 
   /**
-   * Finds out whether somebody renews the lease. A living holder renews the lease after each third of the time to live,
-   * both in pgcm and in its predecessor pgsql-cluster-manager. So a lease that is not renewed within half of the time
-   * to live belongs to a dead process.
+   * Checks whether the lease is still being renewed. Both pgcm and its predecessor, pgsql-cluster-manager, renew it
+   * every TTL/3. So if there is no renewal within TTL/2, the lock holder is dead.
    */
   async #watchLease(lease: LeaseId, signal: AbortSignal): Promise<'renewed' | 'ended' | 'silent'> {
     let begun = monotonic();
@@ -66,10 +65,11 @@ export class EtcdLockView implements LockView {
       if (left === undefined) return 'ended';
       // A new leader of etcd extends all leases, even those of dead processes. So restart the observation.
       if (left.term !== term) [term, begun, earliest] = [left.term, sentAt, Infinity];
-      // Calculate when the lease ends, on the clock of this process. Without a renewal, this time stays the same, apart
-      // from rounding.
+      // Calculate the lease's expiry time on the local clock. Without a renewal, this time stays the same, apart from
+      // rounding.
       earliest = Math.min(earliest, monotonic() + left.remaining);
-      // 0 is not a renewal: etcd reports 0 for up to two seconds after the lease has run out.
+      // etcd reports a remaining TTL of 0 for up to two seconds after a lease expires. The calculated expiry time then
+      // moves forward, which must not be mistaken for a renewal.
       if (left.remaining > 0 && sentAt + left.remaining > earliest + ROUNDING) return 'renewed';
       if (monotonic() - begun > left.granted / 2) return 'silent';
     } while ((await sleep(LOOK_INTERVAL, signal)) === 'elapsed');

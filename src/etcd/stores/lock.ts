@@ -12,10 +12,10 @@ import { Lease } from '../client/lease.js';
 import { follow } from '../client/watch.js';
 import { describeOwner, lockHolder, lockKey, lockPrefix, ownerOf } from './lock-key.js';
 
-/** How long the lock stays after its holder has died. */
+/** If the holder dies, the lock expires within this time. */
 const TTL: Milliseconds = 10_000;
 
-/** The time between two reads of the lock. These reads find changes that the watch has not reported. */
+/** How often to poll the lock, in case the etcd watch misses a change. */
 const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
@@ -44,8 +44,8 @@ export class EtcdFailoverLock implements FailoverLock {
         return await this.#acquireWith(lease, holder, signal);
       } catch (error) {
         const failure = await this.#giveUp(lease, error);
-        // `lock-lost` means that this switchover has lost its place in the queue: etcd did not answer for so long that
-        // the lease has ended, or somebody has deleted the key. Then wait for the lock again.
+        // `lock-lost` means that this switchover has lost its place in the queue for the lock. Either its lease expired
+        // during an etcd outage, or somebody deleted its key. In both cases, queue up again.
         if (!hasCode(failure, 'lock-lost') || signal.aborted) throw failure;
         this.#log.warn(events.etcdError, {
           error: failure.message,
@@ -71,7 +71,7 @@ export class EtcdFailoverLock implements FailoverLock {
 
   /**
    * Waits until our key is the oldest, which means that we hold the lock.
-   * @throws PgcmError `lock-held` when the signal ended the wait, `lock-lost` when the lease ended
+   * @throws PgcmError `lock-held` if `signal` aborted the wait, `lock-lost` if our lease or key is gone
    */
   async #waitForTurn(key: string, lease: Lease, signal: AbortSignal): Promise<KeyValue> {
     const { lost } = lease;
@@ -127,10 +127,13 @@ export class EtcdFailoverLock implements FailoverLock {
     );
   }
 
-  /** Leaves the queue. @returns `error`, for the caller to throw. A failed deletion is added to its message. */
+  /**
+   * Leaves the queue by revoking the lease, which deletes our key. Returns `error` for the caller to throw. If the
+   * lease cannot be revoked, the returned error mentions that too.
+   */
   async #giveUp(lease: Lease, error: unknown): Promise<unknown> {
     try {
-      // Do not use the caller's signal here, because it is probably aborted. The client has its own deadline.
+      // Do not use the caller's signal here, because it is probably aborted. The etcd client has its own timeout.
       await lease.release(new AbortController().signal);
       return error;
     } catch (cleanup) {
@@ -150,7 +153,7 @@ function lostError(lease: Lease): PgcmError {
 }
 
 /**
- * The failover lock while this process holds it. The lock is lost when its lease ends, or when somebody deletes its
+ * The failover lock while this process holds it. The lock is lost when its lease expires, or when somebody deletes its
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
@@ -197,7 +200,10 @@ export class EtcdHeldLock implements HeldLock {
     return this.key.slice(0, this.key.lastIndexOf('/') + 1);
   }
 
-  /** Read this property again before each action that needs the lock: see Lease.lost. */
+  /**
+   * Read this property again before each action that needs the lock. Each read checks whether the lease has expired
+   * (see Lease.lost).
+   */
   get lost(): AbortSignal {
     this.#lease.check();
     return this.#lost.signal;

@@ -21,18 +21,18 @@ export const pauseRequest = new JsonRecord(
     id: id('The id of the switchover.'),
     phase: choice(
       ['pause', 'release', 'abort'],
-      'pause: make clients wait. release: let clients continue as soon as PgBouncer uses the route of revision `release`, ' +
-        'or a later route. abort: let clients continue without waiting for a new route.',
+      'pause: make clients wait. release: resume clients once PgBouncer uses the new route (see the field `release`) ' +
+        'or a later one. abort: resume clients without waiting for a new route.',
     ),
-    release: revision('Only with phase release: the revision of the new route.').optional(),
+    release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
     next: revision(
-      'Only with phase pause: clients continue as soon as PgBouncer uses a route of this revision, or a later route. ' +
-        'They do not wait for phase release. Missing: clients wait for phase release.',
+      'Lets clients resume early, as soon as PgBouncer uses a route with at least this etcd revision. ' +
+        'Set only in the `pause` phase. If it is omitted, clients wait for the `release` phase.',
     ).optional(),
     duration_ms: z.union([z.literal('never'), duration('')]).meta({
       description:
-        'The longest time that clients may wait. Each proxy measures this time from the moment when it first reads this id. ' +
-        'never: no limit.',
+        'The maximum length of the pause. Each proxy starts counting when it first sees a request from this switchover. ' +
+        'The value `never` means no limit.',
     }),
     timeout_ms: duration('How long PgBouncer may wait for open transactions to end.'),
   }).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
@@ -94,7 +94,7 @@ export class EtcdPauseRequests implements PauseRequests {
     return before !== undefined;
   }
 
-  /** @throws PgcmError `lock-lost` that names the current holder */
+  /** @throws PgcmError `lock-lost` if the lock was lost. The error names the current lock holder. */
   async #withLock(
     lock: EtcdHeldLock,
     signal: AbortSignal,

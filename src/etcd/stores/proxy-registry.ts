@@ -31,7 +31,7 @@ const kind = <const K extends string>(value: K, description: string): z.ZodLiter
 
 const pause = z
   .discriminatedUnion('kind', [
-    z.object({ kind: kind('running', 'No switchover makes the clients of this proxy wait.') }),
+    z.object({ kind: kind('running', 'This proxy is not paused for a switchover.') }),
     z.object({
       kind: kind('paused', 'This proxy has paused all databases that point to the primary.'),
       request: id('The id of the switchover.'),
@@ -42,11 +42,11 @@ const pause = z
       error: text(1_000, 'Why the pause failed.'),
     }),
   ])
-  .meta({ description: 'Whether clients wait for a switchover.' });
+  .meta({ description: 'Whether clients are paused for a switchover.' });
 
 const hold = z
   .discriminatedUnion('kind', [
-    z.object({ kind: kind('none', 'As far as is known, the primary accepts clients.') }),
+    z.object({ kind: kind('none', 'As far as this proxy knows, the primary accepts clients.') }),
     z.object({
       kind: kind('held', 'The primary does not accept clients, so the clients wait.'),
       why: text(1_000, 'What the probe found.'),
@@ -73,33 +73,34 @@ export const proxyState = new JsonRecord(
     route: object({
       address: text(64, 'The address of the primary.'),
       revision: revision('The revision of the route in etcd.'),
-      applied_at: date('When the proxy verified that all its PgBouncers lead to this address.'),
+      applied_at: date('When the proxy verified that all its PgBouncers point to this address.'),
     })
       .optional()
       .meta({
-        description: 'The route that all PgBouncers of this proxy use. Missing before the first route.',
+        description:
+          'The route that all PgBouncers of this proxy use. Absent until the proxy has applied a route.',
       }),
     pause,
     hold,
-    clients_waiting: count('How many clients waited when this record was written.'),
+    clients_waiting: count('How many clients were waiting when this record was written.'),
     longest_wait_ms: duration('The longest wait of a client during the last pause.'),
     bouncers: list(
       object({
         name: text(256, 'The socket of the admin console, as in log messages.'),
-        error: text(1_000, 'Why the admin console does not answer. Empty: the admin console answers.'),
+        error: text(1_000, 'Why the admin console does not answer. Empty if it answers.'),
         session_pooled: list(
           text(128, 'a database'),
           50,
-          'The databases that lead to the primary and use session pooling. A pause waits until the clients of these databases disconnect.',
+          'The databases that point to the primary and use session pooling. A pause waits until the clients of these databases disconnect.',
         ),
         query_wait_timeout_ms: duration(
-          'The setting query_wait_timeout of this PgBouncer. 0: no limit. Missing: not known.',
+          'The query_wait_timeout of this PgBouncer (0 means no limit). Absent if the value is unknown.',
         ).optional(),
       }),
       32,
       'The PgBouncers of this proxy.',
     ),
-    error: text(2_000, 'What does not work now. Empty if everything works.'),
+    error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
   }),
 );
 
@@ -161,7 +162,7 @@ export class EtcdProxyRegistry implements ProxyRegistry {
     const key = keys.proxiesSeen + proxy;
     const { kv } = await this.#etcd.get(key, signal);
     if (kv === undefined) return false;
-    // With this condition, a proxy that registers again at this moment is not deleted.
+    // Do not delete the key if the proxy has registered again since we read it.
     const compare = [{ key, modRevision: kv.modRevision }];
     await this.#etcd.repeatableTxn({ compare, then: [{ delete: key }] }, signal);
     return true;
@@ -173,7 +174,7 @@ export class EtcdProxyRegistry implements ProxyRegistry {
 }
 
 export interface ProxyIdentity {
-  /** proxy-id */
+  /** The value of the option proxy-id. */
   readonly id: string;
   readonly host: string;
 }

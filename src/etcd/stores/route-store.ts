@@ -9,7 +9,7 @@ import type { KeyValue } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
 
 export interface RouteStoreOptions extends ReadOptions {
-  /** The option etcd-postgres-master-key, without the prefix from etcd-namespace. */
+  /** The key that holds the route (option etcd-postgres-master-key). It does not include the etcd-namespace prefix. */
   readonly key: string;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;
@@ -44,8 +44,8 @@ export class EtcdRouteStore implements RouteStore {
     const then = [{ put: this.key, value: address }];
     const { succeeded, revision } = await this.#etcd.repeatableTxn({ compare, then }, signal);
     if (succeeded) return { kind: 'published', revision };
-    // An earlier attempt of this call may have succeeded although its answer was lost. Or another node has published
-    // the same address, which is just as good.
+    // The compare-and-swap failed. But this may be a retry of a write that succeeded and whose answer was lost. Or
+    // another node has published the same address, which is just as good.
     const now = await this.read(signal);
     const ours = now.kind === 'route' && now.route.address === address && now.route.revision !== expected;
     return ours ? { kind: 'published', revision: now.route.revision } : { kind: 'changed' };

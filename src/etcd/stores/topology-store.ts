@@ -33,27 +33,27 @@ export const topology = new JsonRecord(
       members: list(
         object({
           name: text(256, 'The name of the member in the cluster manager.'),
-          address: text(64, 'The address for clients. Empty: not known.'),
+          address: text(64, 'The address that clients connect to. Empty if unknown.'),
           role: choice(['primary', 'standby', 'stopped', 'unknown'], 'The role of the member.'),
           sync_state: choice(
             ['sync', 'potential', 'async', 'unknown'],
-            'Whether commits wait for this standby. sync: the standby has every acknowledged commit.',
+            'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
           ),
           lag_bytes: count(
-            'How much WAL the member has not flushed yet. Rounded, so that this record changes rarely. Missing: not known.',
+            'How much WAL the member has not flushed yet. Rounded, so that this record rarely changes. Omitted if unknown.',
           ).optional(),
-          up: flag('Whether the cluster manager reaches the member.'),
+          up: flag('Whether the cluster manager can reach the member.'),
         }),
         100,
         'All members of the cluster.',
       ),
       primary: object({
-        state: choice(['up', 'lost'], 'lost: there is no working primary.'),
-        name: text(256, 'The name of the primary. While there is no primary: the name of the last primary.'),
+        state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
+        name: text(256, 'The name of the current primary, or of the last one if there is none.'),
         since: date('When this state began.'),
       }).meta({ description: 'The primary.' }),
       replaced_within_ms: duration(
-        'How long the cluster manager needs at most to replace a lost primary. Missing: not known.',
+        'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
       ).optional(),
     }),
     'replacedWithin',
@@ -61,7 +61,7 @@ export const topology = new JsonRecord(
 );
 
 export interface TopologyStoreOptions extends ReadOptions {
-  /** The key of the route, which is the primary's address (etcd-postgres-master-key, without etcd-namespace). */
+  /** The key that holds the primary's address: the option etcd-postgres-master-key, without the namespace prefix. */
   readonly routeKey: string;
 }
 
@@ -101,8 +101,7 @@ export class EtcdTopologyStore implements TopologyStore {
       ({ kvs, restored }) => {
         if (restored) this.#known = undefined;
         const known = this.#parse(kvs[0]);
-        // The watch may report an earlier write of this process after a later write has succeeded. Then keep the newer
-        // state.
+        // The watch can lag behind this process's own writes, so never replace the cached topology with an older one.
         if (known.revision === 0n || known.revision >= (this.#known?.revision ?? 0n)) this.#known = known;
         if (known.topology === undefined && last !== undefined && last.topology === undefined) return;
         last = { topology: known.topology };
@@ -121,7 +120,8 @@ export class EtcdTopologyStore implements TopologyStore {
     for (let known = this.#known; ; known = undefined) {
       const before = known ?? (await this.#load(signal));
       const why = refusalToPublish(next, before.topology);
-      // Do not refuse because of a cached topology: an administrator may have deleted the key to allow this write.
+      // Reread the key before refusing. The cache may be stale: an administrator may have deleted the key to allow this
+      // write.
       if (why !== undefined && known !== undefined) continue;
       if (why !== undefined) return { kind: 'refused', why };
       const txn = this.#txn(value, before.revision, route);
@@ -147,7 +147,8 @@ export class EtcdTopologyStore implements TopologyStore {
   }
 
   /**
-   * Called when etcd has refused the write. Finds out whether an earlier attempt of this call was applied.
+   * Called when the compare-and-swap in publish() fails. Checks whether etcd already applied an earlier attempt at the
+   * same write, whose response was lost.
    * @returns undefined if the write should be tried again
    */
   async #afterRefusal(
@@ -163,8 +164,8 @@ export class EtcdTopologyStore implements TopologyStore {
       return written ? { kind: 'published', revision: kv.modRevision } : undefined;
     }
     const routeKv = await this.#get(this.#options.routeKey, signal);
-    // If both keys have the same revision, one transaction has written them. If they also have the values that this
-    // call sent, then an earlier attempt of this call has succeeded.
+    // If both keys have the same revision, one transaction has written them. If they also have the values that
+    // publish() sent, then one of its earlier attempts succeeded.
     if (
       written &&
       routeKv?.modRevision === kv.modRevision &&

@@ -11,7 +11,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { TopologyStore } from '../../domain/stores.js';
 import type { PublishedTopology } from '../../domain/switchover.js';
 
-/** The data of this node's PostgreSQL. */
+/** Describes this node's data directory. */
 export interface OwnData {
   readonly system: string;
   readonly timeline: number;
@@ -27,13 +27,13 @@ export interface AdoptOptions {
   readonly listens: (address: Address, signal: AbortSignal) => Promise<boolean>;
   readonly store: Pick<EntitlementStore, 'read' | 'adopt'>;
   readonly topologies: Pick<TopologyStore, 'read'>;
-  /** Reads the data of this node, even if PostgreSQL is stopped. */
+  /** Inspects this node's data directory. Works even if PostgreSQL is stopped. */
   readonly ownData: (signal: AbortSignal) => Promise<OwnData>;
   /** A record in etcd lists who may be promoted. Returns the newest version that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
-   * True if pgcm runs PostgreSQL on all members. Then standbys may keep running, because pgcm needs a valid record to
-   * promote one. But only this node may run as a primary.
+   * True if pgcm runs PostgreSQL on all members. In that case, standbys may stay up during `pgcm adopt`, because pgcm
+   * needs a valid record to promote one. A primary on another node must still be stopped.
    */
   readonly isNative: boolean;
   /** If this is true, nothing is written. */
@@ -78,7 +78,7 @@ export async function adopt(options: AdoptOptions, signal: AbortSignal): Promise
   );
   say(
     `now only ${node} may be promoted. Wait until ${node} is the primary, and then start the other members. ` +
-      `A member may be promoted again after it has begun to stream from ${node}`,
+      `They can become eligible for promotion once they stream from ${node}`,
   );
 }
 
@@ -98,7 +98,7 @@ function sayFound(
   say(`PostgreSQL on this node: system identifier ${own.system}; timeline ${own.timeline}; ${own.state}`);
 }
 
-/** Why a new record is not needed, or would be wrong. Undefined: the old record is lost, so a new record is needed. */
+/** Returns the reason for refusing to write a new record, or undefined if the old record really is lost. */
 function whyNotLost(
   reading: EntitlementReading,
   own: OwnData,
@@ -196,7 +196,7 @@ async function checkDown(
 /**
  * Members that are down may have seen newer records than this node. A member ignores a record if it has already seen a
  * higher counter (the record's version number) or timeline. Also, no timeline may be used twice. So the new record
- * skips some counters and timelines.
+ * advances both numbers by a safety margin.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

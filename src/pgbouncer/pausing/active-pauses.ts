@@ -19,11 +19,12 @@ export function kindOfPause(reason: PauseReason): PauseKind {
 
 export interface ActivePause {
   readonly reason: PauseReason;
-  /** When the pause ends, on the monotonic clock. Infinity: never. */
+  /** When the pause ends, on the monotonic clock. It is Infinity if the pause has no time limit. */
   readonly endsAt: Milliseconds;
   /**
-   * True: this pause waits for open transactions, and pauses every PgBouncer or none.
-   * False: this pause is for a lost primary. It does not wait, and pauses every PgBouncer that can be reached.
+   * A strict pause waits for open transactions, and pauses either all PgBouncers or none.
+   * A non-strict pause is used when the primary is lost. It does not wait, and pauses every PgBouncer that can be
+   * reached.
    */
   readonly isStrict: boolean;
   /** For each PgBouncer, the databases that pointed to the primary when the pause began. */
@@ -81,7 +82,7 @@ export class ActivePauses {
     return this.#pauses.get(reason)?.pause;
   }
 
-  /** Replaces the pause with the same reason. */
+  /** Adds a pause. An existing pause that has the same reason is replaced. */
   put(pause: ActivePause): void {
     this.delete(pause.reason);
     this.#pauses.set(pause.reason, { pause, timer: this.#timer(pause) });

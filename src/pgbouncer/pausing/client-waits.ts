@@ -25,7 +25,10 @@ export class ClientWaits {
     this.#longest = Math.max(this.#longest, longestWait);
   }
 
-  /** Call this when the pause ends. Assumes that the clients of the last sample have waited until now. */
+  /**
+   * Call this when the pause ends. Assumes that the clients that were waiting at the last call of `record` are still
+   * waiting.
+   */
   end(): void {
     for (const { clientsWaiting, longestWait, at } of this.#samples.values()) {
       if (clientsWaiting > 0) this.#longest = Math.max(this.#longest, longestWait + monotonic() - at);

@@ -22,7 +22,10 @@ export function leadingTo(
 export interface Destination {
   readonly bouncers: readonly Bouncer[];
   readonly target: Address;
-  /** The pause that was requested through the failover API. It lists the databases that pointed to the old primary. */
+  /**
+   * The pause that was requested through the API of `pgcm supervise`. It lists the databases that pointed to the old
+   * primary.
+   */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
   readonly commandTimeout: Milliseconds;
@@ -40,7 +43,7 @@ export async function waitUntilLeadingTo(
 ): Promise<void> {
   const deadline = monotonic() + timeout;
   for (;;) {
-    // An error does not end the wait, because a PgBouncer that restarts does not answer for a moment.
+    // Keep waiting after an error: PgBouncer may just be restarting.
     const obstacle = await findObstacle(destination, signal).catch(describeError);
     if (obstacle === undefined) return;
     if (monotonic() >= deadline) throw refusal(destination, timeout, obstacle);
@@ -72,14 +75,14 @@ function findMismatch(
   target: Address,
   ledBefore: ReadonlySet<string> = new Set(),
 ): string | undefined {
-  // PgBouncer shows no database if the file has only an entry for `*` and no client has connected. Then no client
-  // waits.
+  // The list is empty if the config file has only a `*` entry and no client has connected yet. In that case there are
+  // no clients to redirect.
   if (databases.length === 0) return undefined;
   const moving = databases.filter(({ name }) => ledBefore.has(name));
   const candidates = moving.length > 0 ? moving : databases;
   if (candidates.some(({ host }) => host === target)) return undefined;
   const [still] = moving;
-  if (still === undefined) return `has no database that leads to ${target}`;
+  if (still === undefined) return `has no database that points to ${target}`;
   return `still sends clients of the database ${still.name} to ${still.host ?? 'a unix socket'}`;
 }
 
@@ -90,7 +93,7 @@ function refusal({ target, pause }: Destination, timeout: Milliseconds, obstacle
     : 'until PgBouncer receives RESUME';
   return new PgcmError(
     'refused',
-    `PgBouncer does not lead to ${target} after ${formatDuration(timeout)}: ${obstacle}; ` +
+    `PgBouncer does not point to ${target} after ${formatDuration(timeout)}: ${obstacle}; ` +
       `clients wait ${end}. Check whether pgcm proxy runs on this host, and read the log of pgcm proxy`,
   );
 }

@@ -13,7 +13,7 @@ export interface InspectedBouncer {
 /** Selects the databases that a pause affects. */
 export type HeldDatabases = (databases: readonly BouncerDatabase[]) => PauseScope;
 
-/** query_wait_timeout is a number of seconds. Any other value is reported as unknown. */
+/** The expected format of query_wait_timeout: seconds. A value in any other format is reported as unknown. */
 const SECONDS = /^\d{1,9}(\.\d+)?$/;
 
 /**
@@ -58,8 +58,8 @@ export async function inspectBouncer(
 }
 
 /**
- * Finds the databases with session pooling. A database has its own pool mode or the default one. A user may have a
- * different pool mode, which only SHOW POOLS shows.
+ * Finds the databases with session pooling. A database has its own pool mode or the default one. The pool mode can also
+ * be overridden per user, so this function checks SHOW POOLS too.
  */
 function sessionPooled(
   databases: readonly BouncerDatabase[],

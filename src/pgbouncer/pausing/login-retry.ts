@@ -8,15 +8,15 @@ import { runWithDeadline } from '../../util/deadline.js';
 /**
  * After a failed login, PgBouncer waits for server_login_retry (15 s by default) before it tries again. This class
  * shortens the setting during a pause, so that PgBouncer reaches the new primary quickly. Some time after the RESUME,
- * it restores the original value. Callers run one method at a time.
+ * it restores the original value. The methods must not be called concurrently.
  */
 export class LoginRetry {
   readonly #log: Log;
   /** The time limit for each command that restores the value. */
   readonly #timeout: Milliseconds;
   /**
-   * The PgBouncers with the short value, each with its original value. Undefined: the original value is not known,
-   * because an earlier pgcm process had already set the short value.
+   * The original server_login_retry of each PgBouncer where it is now shortened. The value is undefined if an earlier
+   * pgcm process had already shortened it.
    */
   readonly #short = new Map<Bouncer, string | undefined>();
 

@@ -12,25 +12,25 @@ export function pauseMetrics(
     gaugeBy(
       'reason',
       'pgcm_pause_active',
-      'Whether clients are paused. request: by a switchover. api: by the failover API. hold: because the primary is lost.',
+      'Whether clients are paused by a switchover (reason=request), through the failover API (reason=api), or because the primary is lost (reason=hold).',
       () => pauseKinds.map((reason) => [reason, reasons().includes(reason)]),
     ),
     gauge(
       'pgcm_pause_remaining_seconds',
-      'Time until pgcm ends the pause automatically. No sample without a pause. +Inf for a pause without a time limit.',
+      'Time until pgcm ends the pause automatically. The metric exists only during a pause, and is +Inf if the pause has no time limit.',
       () => pauses.endsAt && Math.max(0, pauses.endsAt - monotonic()) / 1_000,
     ),
     gauge(
       'pgcm_pause_clients_waiting',
-      'How many clients waited at the last check of a pause.',
+      'How many clients are waiting in the current pause, as last reported by PgBouncer.',
       () => pauses.status.value.clientsWaiting,
     ),
     gauge(
       'pgcm_pause_longest_wait_seconds',
-      'The longest wait of a client in the present pause. Without a pause: in the last pause.',
+      'The longest wait of a client in the current or most recent pause.',
       () => pauses.status.value.longestWait / 1_000,
     ),
-    counterBy('reason', 'pgcm_pauses_total', 'Pauses that have succeeded, by reason.', () => pauses.begun),
+    counterBy('reason', 'pgcm_pauses_total', 'Pauses that took effect, by reason.', () => pauses.begun),
     counterBy(
       'reason',
       'pgcm_pauses_expired_total',

@@ -14,7 +14,10 @@ import { leadingTo } from './destination.js';
 import { LoginRetry } from './login-retry.js';
 
 export interface PauseLimits {
-  /** How long to wait for open transactions. `none`: do not wait for them. Only new statements are paused. */
+  /**
+   * How long to wait for open transactions. With `none`, new statements are paused without waiting for open
+   * transactions to finish.
+   */
   readonly timeout: Milliseconds | 'none';
   /** When the pause ends, on the monotonic clock. */
   readonly endsAt: Milliseconds;
@@ -31,14 +34,14 @@ export interface PauseExecutorOptions {
 const LOGIN_RETRY_RESTORED_AFTER: Milliseconds = 5_000;
 
 /**
- * Applies when clients are paused because the primary is lost. Once one PgBouncer is paused, `#holdAny` waits at most
+ * When the primary is lost, `#holdAny` pauses the PgBouncers in parallel. Once the first is paused, it waits at most
  * this long for the others. `checkAll` pauses the slower ones later.
  */
 const GRACE: Milliseconds = 500;
 
 /**
- * Sends the commands of a pause to every PgBouncer. Only the pause manager uses this class. The pause manager calls one
- * method at a time, except for `shortenAfterReload`.
+ * Sends PAUSE, RESUME and related commands to every PgBouncer. The only caller is `PauseManager`, which decides when to
+ * pause. It calls one method at a time; only `shortenAfterReload` may run concurrently.
  */
 export class PauseExecutor {
   readonly waits = new ClientWaits();
@@ -51,7 +54,7 @@ export class PauseExecutor {
   #paused = false;
   #restore: NodeJS.Timeout | undefined;
 
-  /** @param inTurn runs work when no other method is running */
+  /** @param inTurn queues a callback, and runs it once no other method of this class is running */
   constructor(options: PauseExecutorOptions, inTurn: (work: () => Promise<void>) => Promise<void>) {
     this.#options = options;
     this.#inTurn = inTurn;
@@ -68,8 +71,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses every PgBouncer. If one PAUSE fails, the others are cancelled. With the timeout `none`, pauses all
-   * PgBouncers that it can reach.
+   * Pauses every PgBouncer. If one PAUSE fails, the others are cancelled. The exception is `timeout: 'none'`, which
+   * pauses as many PgBouncers as possible.
    */
   async pauseAll(
     { endsAt, ledBefore }: ActivePause,
@@ -91,9 +94,9 @@ export class PauseExecutor {
     }
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
-      // While PAUSE waits for open transactions, new statements already wait. So PAUSE must not wait longer than the
-      // pause may last. The timeout message blames open transactions, which are the usual cause. A hanging PgBouncer
-      // causes the same message.
+      // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. That time
+      // counts as part of the pause, so cap the timeout at `endsAt`. The timeout message blames open transactions,
+      // which are the usual cause. A hanging PgBouncer causes the same message.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
         bouncer.pause(scope, within),
@@ -103,7 +106,7 @@ export class PauseExecutor {
 
   /**
    * Pauses each PgBouncer separately, without waiting for open transactions. If one PgBouncer is down, the others are
-   * still paused. `checkAll` tries the failed PgBouncers again, and logs their errors.
+   * still paused. `checkAll` retries the failed PgBouncers, and logs their errors.
    * @throws the first error if no PgBouncer can be paused
    */
   async #holdAny(
@@ -131,12 +134,11 @@ export class PauseExecutor {
   }
 
   /**
-   * Sends RESUME first, because clients wait for it. Then shortens server_login_retry, so that PgBouncer soon repeats a
-   * failed login to the new primary. This order is safe: the short value also applies to a login that has already
-   * failed.
+   * Sends RESUME first, because clients wait for it. Then shortens server_login_retry, so that PgBouncer quickly
+   * retries a failed login to the new primary. This order is safe: the short value also applies to a login that has
+   * already failed.
    *
-   * @param maySkip true: throws only if no PgBouncer could be resumed. If only some RESUMEs fail, `resumeRemaining`
-   * repeats them.
+   * @param maySkip if true, it is enough that one RESUME succeeds. `resumeRemaining` retries the failed ones.
    */
   async resumeAll(maySkip: boolean, signal: AbortSignal): Promise<void> {
     const { bouncers } = this.#options;
@@ -220,8 +222,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. SHOW DATABASES does not reveal a
-   * global PAUSE. So if all databases must be paused, each check sends PAUSE.
+   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. If the scope is `all`, this method
+   * resends PAUSE every time, because SHOW DATABASES does not show whether a global PAUSE is still in effect.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
@@ -230,22 +232,23 @@ export class PauseExecutor {
       this.#problems.settle(`pause of ${name}`);
       return;
     }
-    // This PAUSE needs no deadline, because the pause manager interrupts this check before it sends a RESUME.
+    // This PAUSE needs no deadline, because `PauseManager` aborts this check before it sends a RESUME.
     if (isStrict) await bouncer.pause(this.#scope, signal);
     else await this.#hold(bouncer, signal);
     if (running === undefined) return;
-    // While another program has paused all databases, PgBouncer refuses the PAUSE of a single database.
+    // PgBouncer rejects `PAUSE <db>` during a global PAUSE. So if our PAUSE had no effect, another program must have
+    // sent a global one.
     const isPausedByOthers = (await this.#running(bouncer, signal))?.length !== 0;
     const text = isPausedByOthers
       ? 'another program has paused all databases of this PgBouncer: clients wait until that program sends RESUME'
-      : 'this PgBouncer did not pause its clients, probably because it has restarted: pgcm has paused it again';
+      : 'this PgBouncer should have been paused but was not, probably because it restarted: pgcm has paused it again';
     if (this.#problems.isNew(`pause of ${name}`, text))
       this.#options.log.warn(events.pgbouncerPaused, { bouncer: name, databases: running }, text);
   }
 
   /**
-   * The databases that should be paused but are not. Undefined if all databases must be paused, because PgBouncer does
-   * not show such a pause.
+   * Returns the databases that should be paused but are not. Returns undefined (unknown) if the scope is `all`, because
+   * SHOW DATABASES does not show a global PAUSE.
    */
   async #running(bouncer: Bouncer, signal: AbortSignal): Promise<readonly string[] | undefined> {
     const scope = this.#scope;
@@ -272,7 +275,7 @@ export class PauseExecutor {
     if (!this.#paused) await this.#loginRetry.restore(new AbortController().signal);
   }
 
-  /** Logs errors instead of throwing them. For work that is tried again later. */
+  /** Logs errors instead of throwing them. Use this for work that will be retried. */
   async #logErrors(
     bouncer: Bouncer,
     work: (signal: AbortSignal) => Promise<void>,

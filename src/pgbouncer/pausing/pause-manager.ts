@@ -39,14 +39,14 @@ export interface PauseManagerOptions {
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
   readonly lookInterval?: Milliseconds;
   /**
-   * After a RESUME, PgBouncer logs in to the new primary. If the login fails, PgBouncer has to try again soon. So the
-   * original value of server_login_retry is restored only after this time; by default 5 s.
+   * When a pause ends, pgcm lowers server_login_retry, so that PgBouncer quickly retries a failed login to the new
+   * primary. This option is the delay before pgcm restores the original value; by default 5 s.
    */
   readonly loginRetryRestoredAfter?: Milliseconds;
 }
 
 export interface PauseStatus {
-  /** The reasons for which clients are paused now. A reason is missing until its PAUSE has succeeded. */
+  /** Why clients are currently paused. A reason is listed once its PAUSE has succeeded. */
   readonly reasons: readonly PauseReason[];
   /** How many clients waited at the last check. */
   readonly clientsWaiting: number;
@@ -54,10 +54,13 @@ export interface PauseStatus {
   readonly longestWait: Milliseconds;
 }
 
-/** The reason of a pause that was requested through the failover API. */
+/** The PauseReason for pauses requested through the failover API. */
 const API = 'api';
 
-/** The time between two checks during a pause. A check pauses a PgBouncer again if it has restarted. */
+/**
+ * The time between two checks during a pause. Each check counts the waiting clients, and pauses any restarted PgBouncer
+ * again.
+ */
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
  * The delay before the first check of a pause. It is short, so that even a short pause shows how many clients waited.
@@ -65,20 +68,20 @@ const CHECK_INTERVAL: Milliseconds = 250;
  */
 const FIRST_CHECK: Milliseconds = 150;
 
-/** Created once, because creating an error is slow and clients wait at that moment. */
+/** Created in advance, because constructing an Error is slow, and this one is needed while clients are waiting. */
 const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers was interrupted');
 
 /**
- * Pauses and resumes the PgBouncers of this host, and ends each pause when its time is over. Clients can be paused for
+ * Pauses and resumes the PgBouncers of this host, and ends each pause when it expires. Clients can be paused for
  * several reasons at once, each with its own time limit. They continue when no reason is left.
  *
- * Pauses and resumes run one after the other. So a RESUME cannot overtake the PAUSE that it has to end.
+ * All pause and resume operations go through one queue, so a RESUME can never overtake its PAUSE.
  */
 export class PauseManager implements Service {
   readonly name = 'pause-manager';
   readonly status = new Latest<PauseStatus>({ reasons: [], clientsWaiting: 0, longestWait: 0 });
   readonly begun = new Tally<PauseKind>(pauseKinds);
-  /** Pauses that ended only because their time was over. */
+  /** Counts the pauses that hit their time limit. */
   readonly expired = new Tally<PauseKind>(pauseKinds);
   readonly #options: PauseManagerOptions;
   readonly #log: Log;
@@ -102,7 +105,10 @@ export class PauseManager implements Service {
     return this.#active.size > 0;
   }
 
-  /** When the last pause ends, on the monotonic clock. Infinity: never. Undefined if nothing is paused. */
+  /**
+   * When all active pauses will have expired, on the monotonic clock. Infinity if one of them has no time limit.
+   * Undefined if nothing is paused.
+   */
   get endsAt(): Milliseconds | undefined {
     return this.#active.endsAt;
   }
@@ -118,8 +124,8 @@ export class PauseManager implements Service {
     await untilAborted(signal);
     this.#interruptCheck();
     this.#active.stopTimers();
-    // After the end of this process, nobody would end the pause. So end the pause now. If a PAUSE is still running,
-    // first wait until the PAUSE has ended. New pauses are refused.
+    // Resume now, or the clients would stay paused after this process exits. A PAUSE command that is still running
+    // finishes first. New pauses are refused.
     await this.#inTurn(async () => {
       if (this.paused) await this.#resumeAll(new AbortController().signal);
     });
@@ -134,14 +140,14 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Pauses the clients for this reason. If there already is a pause for the same reason, the new limits replace the old
-   * ones.
+   * Pauses the clients for the given `reason`. If there already is a pause for the same reason, the new limits replace
+   * the old ones.
    *
    * @param primary the address of the current primary. A later `resume` uses it to find the databases that
    *   have to switch to the new primary.
    * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. Then the clients continue,
-   *   unless there is another reason to pause them. With the timeout `none`, this call succeeds if at least one
-   *   PgBouncer can be paused. pgcm pauses the others as soon as it can reach them.
+   *   unless there is another reason to pause them. If `limits.timeout` is 'none', pausing one PgBouncer is enough for
+   *   success. pgcm pauses the others as soon as it can reach them.
    */
   hold(
     reason: PauseReason,
@@ -233,8 +239,8 @@ export class PauseManager implements Service {
   }
 
   /**
-   * @throws if a PgBouncer could not be resumed. If all pauses were for a lost primary, throws only if no PgBouncer
-   * could be resumed.
+   * @throws if a PgBouncer could not be resumed. Exception: if the clients were only being held because the primary was
+   * lost, resuming one PgBouncer is enough for success.
    */
   async #resumeAll(signal: AbortSignal): Promise<void> {
     const { hasStrict } = this.#active;
@@ -247,9 +253,9 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Repeats RESUME until the PgBouncer answers. pgcm cannot check first whether RESUME is needed, because SHOW
-   * DATABASES does not reveal a global PAUSE. Each attempt is a separate entry in the queue. So if the PgBouncer is
-   * down, a new pause can begin between two attempts.
+   * Ends any pause that an earlier pgcm process left behind. Retries RESUME until the PgBouncer answers. pgcm cannot
+   * check first whether RESUME is needed, because SHOW DATABASES does not reveal a global PAUSE. Each attempt is a
+   * separate entry in the queue. So if the PgBouncer is down, a new pause can begin between two attempts.
    */
   async #liftLeftover(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
@@ -289,12 +295,12 @@ export class PauseManager implements Service {
       const code = error instanceof PgcmError ? error.code : 'internal';
       const message =
         `${describeError(error)}. The RESUME after this error failed, too: ${describeError(failure)}. ` +
-        'Clients may still wait. pgcm repeats RESUME until it succeeds';
+        'Clients may still be waiting. pgcm retries RESUME until it succeeds';
       return new PgcmError(code, message, { cause: error });
     }
   }
 
-  /** Ends an expired pause. Tries until this succeeds, because clients that stay paused are an outage. */
+  /** Ends an expired pause. Retries until it succeeds, because leaving clients paused would cause an outage. */
   async #expire(pause: ActivePause): Promise<void> {
     const { reason } = pause;
     let isLogged = false;

@@ -47,12 +47,12 @@ export class Connection {
   }
 
   /**
-   * Begins to connect. `ready` waits for the login.
+   * Creates the connection object. Call `ready()` to connect and log in.
    * @param onEnd called when the connection has ended
    */
   static start(options: PostgresOptions, onEnd: () => void = () => undefined): Connection {
     const { socketDir: host, timeout, isReplication = false } = options;
-    // The type definitions of the library pg lack this parameter.
+    // The type definitions of the `pg` library lack this parameter.
     const replication = isReplication ? { replication: 'database' } : {};
     const made = newClient({ ...options, host }, { connectionTimeoutMillis: timeout, ...replication });
     return new Connection(options, made, onEnd);
@@ -64,8 +64,7 @@ export class Connection {
   }
 
   /**
-   * Returns the rows of the first statement that returns rows. `sql` may contain several statements only if there are
-   * no `values`.
+   * Returns the rows of the first statement that returns rows. If you pass `values`, `sql` must be a single statement.
    */
   async query(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
     const { client } = this.#new;
@@ -107,7 +106,7 @@ export class SpareConnection {
     this.#options = options;
   }
 
-  /** Begins to connect, unless there is a connection. */
+  /** Opens the spare connection in the background, unless it is already open. */
   keep(): void {
     if (this.#spare?.ended === false) return;
     const spare = Connection.start(this.#options);
@@ -117,7 +116,7 @@ export class SpareConnection {
     });
   }
 
-  /** The caller has to wait for `ready`, and has to close the connection. */
+  /** Returns the spare connection, or a new one. The caller must await `ready()` and later close the connection. */
   take(): Connection {
     const spare = this.#spare;
     this.#spare = undefined;
@@ -132,8 +131,8 @@ export function placeOf({ socketDir, port }: Pick<PostgresOptions, 'socketDir' |
 
 /**
  * Runs `work` on a connection, and closes it afterwards.
- * @param limit the time limit for the login and `work` together. Infinity: there is no time limit
- * @param connection by default a new connection
+ * @param limit the time limit for the login and `work` together, or Infinity for no limit
+ * @param connection the connection to use; defaults to a new one
  * @throws PgcmError that names the server
  */
 export async function withConnection<T>(
@@ -168,8 +167,8 @@ export function sqlState(error: unknown): string | undefined {
 export const INSUFFICIENT_PRIVILEGE = '42501';
 
 /**
- * SQL for the timeline that a primary writes now: the first 8 hex digits in the name of the current WAL file. The
- * control file would show a new timeline only after the next checkpoint.
+ * SQL for a primary's current timeline: the first 8 hex digits in the name of the current WAL file. The control file
+ * would show a new timeline only after the next checkpoint.
  */
 export const WRITTEN_TIMELINE = `('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int`;
 

@@ -17,7 +17,7 @@ export interface HandshakeProbeOptions {
   readonly timeout: Milliseconds;
 }
 
-/** In bytes. An answer that is longer than this does not come from PostgreSQL. */
+/** If the first answer is longer than this many bytes, the server is not PostgreSQL. */
 const LONGEST_ANSWER = 10_000;
 
 const PROTOCOL_3 = 3 << 16;

@@ -17,8 +17,8 @@ import { inspectSenders } from './senders.js';
 const QUERY_LENGTH = 200;
 
 /**
- * The maximum number of transactions in an inspection. There may be thousands of open transactions, more than anybody
- * would read.
+ * The maximum number of transactions that `inspectPostgres` returns. There may be thousands of open transactions, more
+ * than anybody would read.
  */
 const MOST_TRANSACTIONS = 200;
 
@@ -98,8 +98,8 @@ const BLOCKERS = `
   ORDER BY xact_start, pid`;
 
 /**
- * Terminates a backend only if it still has the transaction that BLOCKERS has found. By now, the pid may belong to
- * another client, or the client may have begun another transaction.
+ * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. By now, the pid may belong
+ * to another client, or the client may have begun another transaction.
  */
 const END_ONE = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND xact_start = $2::timestamptz`;
 
@@ -108,8 +108,8 @@ const STILL_THERE = `SELECT pid ${OPEN_TRANSACTIONS} AND pid = ANY($1) AND xact_
 /**
  * Terminates the backends whose transaction has been open for at least `olderThan`, and waits until these backends are
  * gone.
- * @throws PgcmError `refused` if the role of pgcm may not terminate some of these backends. The error names them. The
- * other backends are terminated nevertheless.
+ * @throws PgcmError `refused` if pgcm's role lacks the privilege to terminate some of these backends. The error names
+ * them. The other backends are terminated nevertheless.
  */
 export async function terminateBlockers(
   connection: Connection,
@@ -148,7 +148,7 @@ export async function terminateBlockers(
 
 /**
  * Waits until the terminated backends are gone. pg_terminate_backend only sends a signal, and a backend may need a
- * moment to end.
+ * moment to exit.
  */
 async function untilGone(connection: Connection, ended: readonly Row[], signal: AbortSignal): Promise<void> {
   const pids = ended.map((row) => row['pid']);
@@ -158,7 +158,7 @@ async function untilGone(connection: Connection, ended: readonly Row[], signal: 
     if ((await sleep(CHECK_INTERVAL, signal)) === 'aborted') {
       throw new PgcmError(
         'aborted',
-        `interrupted while pgcm waited for the end of ${pids.length} terminated backends`,
+        `interrupted while waiting for ${pids.length} terminated backends to exit`,
       );
     }
   }

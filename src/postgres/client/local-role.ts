@@ -20,8 +20,7 @@ const QUERY = `
           FROM pg_stat_wal_receiver)::float AS clock_ahead`;
 
 /**
- * Writes WAL to the disk, and does not wait for standbys. If the disk hangs, this transaction hangs, too. `SELECT 1`
- * would still succeed.
+ * Flushes a WAL record to disk without waiting for standbys. Unlike `SELECT 1`, this detects a hung disk.
  */
 const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'health'); COMMIT`;
@@ -33,7 +32,7 @@ export class LocalRoleReader implements LocalRoles {
   readonly #role: KeptConnection;
   readonly #disk: KeptConnection;
 
-  /** @param onEnd called when the connection has ended because PostgreSQL stops or has died */
+  /** @param onEnd called when a shutdown or crash of PostgreSQL closes the connection used by `read()` */
   constructor(options: PostgresOptions, onEnd: () => void) {
     this.#role = new KeptConnection(options, onEnd);
     this.#disk = new KeptConnection(options, () => undefined);

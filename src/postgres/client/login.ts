@@ -18,7 +18,7 @@ export interface Login {
   readonly database: string;
   /** Undefined if PostgreSQL asks for no password. */
   readonly password: string | undefined;
-  /** Only for TCP connections. Undefined: no encryption. */
+  /** Applies only to TCP connections. If undefined, the connection is not encrypted. */
   readonly tls?: PostgresTls | undefined;
 }
 
@@ -30,8 +30,8 @@ export interface NewClient {
   /** The socket of `client`. Destroying this socket ends the connection, even during the login. */
   readonly socket: Socket;
   /**
-   * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text. Also throws any
-   * error of the library pg.
+   * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text. Other errors
+   * from the `pg` library are passed through.
    */
   connect(): Promise<void>;
 }
@@ -39,7 +39,7 @@ export interface NewClient {
 /** Creates a client that never sends a password in clear text over a network. */
 export function newClient(login: Login, more: ClientConfig = {}): NewClient {
   const { host, port, user, database, password, tls } = login;
-  // Always set `ssl`. Otherwise pg would use PGSSLMODE, even for a unix socket, which has no TLS.
+  // Always set `ssl`. Otherwise the `pg` library would use PGSSLMODE, even for a unix socket, which has no TLS.
   const isLocal = host.startsWith('/');
   const ssl = !isLocal && tls !== undefined && tlsOptions(tls);
   const socket = new Socket();
@@ -59,9 +59,9 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     const refuse = (): never => {
       throw clearText(login);
     };
-    // If the server asks for a clear-text password, the library pg sends it by default. The listener below runs first,
-    // and replaces the password by a function that throws an error. A server can ask for a hash of the password first,
-    // and then for the password in clear text. So the password must be replaced even if pg has already used it.
+    // If the server asks for a clear-text password, `pg` sends it by default. The listener below runs first, and
+    // replaces the password by a function that throws an error. A server can ask for a hash of the password first, and
+    // then for the password in clear text. So the password must be replaced even if pg has already used it.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );

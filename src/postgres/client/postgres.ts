@@ -21,20 +21,20 @@ import { SENDERS, toSender } from './senders.js';
 export type { PostgresOptions } from './connection.js';
 
 /**
- * How much longer than `timeout` the methods `inspect` and `terminate` may take. `inspect` waits for standbys that do
- * not answer, and `terminate` waits until the backends have ended.
+ * Added to the normal timeout for `inspect()` and `terminate()`. `inspect()` may have to wait for unresponsive
+ * standbys, and `terminate()` waits for the terminated backends to exit.
  */
 const INSPECTION: Milliseconds = 3_000;
 
 /**
- * The lag of a standby. latest_end_lsn is the end of the sender's WAL, as the sender last reported it. (PostgreSQL's
- * manual describes this column differently.)
+ * Run on a standby, this query returns its replay lag in bytes. latest_end_lsn is the end of the WAL on the upstream
+ * server, as last reported by the walsender. (PostgreSQL's manual describes this column differently.)
  *
  * Before the first message from the sender, last_msg_send_time and last_msg_receipt_time are both the start time of the
  * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the first message comes only
  * after half of wal_sender_timeout. pgcm does not wait that long. If the receiver has been idle for a second (wait
- * event WalReceiverMain), pgcm assumes that the standby has all WAL. Then flushed_lsn is the end of the WAL. During the
- * first second, the lag is unknown.
+ * event WalReceiverMain), pgcm assumes that the standby has all WAL. In that case, it uses flushed_lsn as the end of
+ * the WAL. During the first second, the lag is unknown.
  */
 const REPLICATION = `
   SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,
@@ -48,8 +48,8 @@ const REPLICATION = `
   FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver AS r ON true`;
 
 /**
- * The PostgreSQL of this node. pgcm connects to its unix socket. Short queries share one connection. An error closes
- * this connection, so that the next query cannot receive a late answer to the failed query.
+ * A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection. An
+ * error closes this connection, so that the next query cannot receive a late answer to the failed query.
  */
 export class LocalPostgres implements Postgres {
   readonly #options: PostgresOptions;
@@ -114,8 +114,8 @@ export class LocalPostgres implements Postgres {
   }
 
   /**
-   * `inspect`, `checkpoint` and `terminate` may take long. They use their own connections, so that no probe has to
-   * wait.
+   * `inspect`, `checkpoint` and `terminate` can be slow. They use their own connections, so that they do not block
+   * short queries such as `probe()`.
    */
   inspect(signal: AbortSignal): Promise<PostgresInspection> {
     return this.#apart(this.#options.timeout + INSPECTION, signal, (connection, on) =>
@@ -192,7 +192,7 @@ export class LocalPostgres implements Postgres {
     return connection;
   }
 
-  /** Closes the socket without a logout, because a frozen server would not answer. */
+  /** Destroys the socket instead of disconnecting cleanly, because a frozen server would not answer. */
   close(): void {
     this.#connection?.destroy();
     this.#connection = undefined;

@@ -11,8 +11,8 @@ const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 const READ_ONLY = '25006';
 
 /**
- * Interprets an error message of PostgreSQL. An error that is not listed above, such as a wrong password, comes from a
- * server that accepts clients.
+ * Classifies an error from PostgreSQL. Any SQLSTATE not listed above, such as a wrong password, shows that the server
+ * is accepting connections.
  */
 export function findingOfError(sqlState: string, message: string): ProbeFinding {
   if (ACCEPTS_NOBODY.has(sqlState)) return { kind: 'rejects', why: message };
@@ -20,12 +20,13 @@ export function findingOfError(sqlState: string, message: string): ProbeFinding 
   return { kind: 'accepts', trouble: message };
 }
 
-/** @throws the error itself if the caller has aborted the probe */
+/** Rethrows `error` if the caller has aborted the probe. */
 export function findingOf(error: unknown): ProbeFinding {
   if (hasCode(error, 'aborted')) throw error;
   if (error instanceof DatabaseError) return findingOfError(error.code ?? '', error.message);
   const why = describeError(error);
-  // pgcm has refused this login, because it would not be safe. But the server has answered, so it accepts clients.
+  // pgcm abandoned the login: TLS failed, or the password would have been sent unencrypted. The server did answer, so
+  // it counts as accepting clients.
   if (hasCode(error, 'refused')) return { kind: 'accepts', trouble: why };
   return { kind: hasCode(error, 'timed-out') || isSilence(error) ? 'silent' : 'gone', why };
 }

@@ -10,8 +10,8 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
   /** The time limit for one probe, including the login. By default 1 s. */
   readonly timeout?: Milliseconds;
   /**
-   * Whether `find` keeps its connection open. Then this process notices immediately when PostgreSQL dies. By default,
-   * `find` closes the connection.
+   * Whether `find` keeps its connection open. With an open connection, this process notices immediately when PostgreSQL
+   * dies. By default, `find` closes the connection.
    */
   readonly keeps?: boolean;
 }
@@ -21,11 +21,12 @@ const TIMEOUT: Milliseconds = 1_000;
 /**
  * An urgent probe gets only this fraction of the timeout. These probes are urgent:
  *
- * - A probe on the open connection. If this probe fails, the remaining time is needed for a new connection.
+ * - A probe on the connection that `find` has kept open. If this probe fails, the remaining time is needed for a new
+ *   connection.
  * - A probe after the server has closed the open connection. PgBouncer has probably lost its connections too, so
  *   clients are already affected.
- * - A probe that follows an unanswered probe. The proxy closes the connections to a lost primary only after two
- *   unanswered probes. Until then, running statements hang.
+ * - A probe that follows an unanswered probe. The proxy waits for two unanswered probes before it closes PgBouncer's
+ *   connections to a lost primary. Until then, running statements hang.
  */
 const URGENT_SHARE = 0.3;
 
@@ -41,7 +42,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
     this.#options = options;
   }
 
-  /** @param onEnd called when the server has closed the open connection */
+  /** @param onEnd called when the server closes the connection that `find` has kept open */
   watch(onEnd: (address: Address) => void): void {
     this.#onEnd = onEnd;
   }
@@ -86,7 +87,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
       case 'unknown': {
         const { user, database } = this.#options;
         const setting = `default_transaction_read_only is on for role ${user} in database ${database}`;
-        // Other roles may be able to write. So this is no reason to make clients wait.
+        // Other roles may still be able to write, so the proxy should not hold the clients.
         return { kind: 'accepts', trouble: `${setting} (pg_settings.source: ${answer.source})` };
       }
     }
@@ -162,7 +163,7 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
  *
  *     writes      the server has assigned a transaction id
  *     read-only   the server is a standby, or its configuration allows no writes
- *     unknown     this login may not write, but other logins may be able to. `source` says where the setting comes
+ *     unknown     this login is read-only, but other logins might not be. `source` says where this setting comes
  *                 from (see pg_settings)
  */
 type ProbeAnswer =
@@ -197,7 +198,7 @@ class ProbeSession {
   constructor(login: Omit<Login, 'host'>, address: Address, onEnd: () => void = () => undefined) {
     this.address = address;
     this.#new = newClient({ ...login, host: address });
-    // Without this listener, an error would end the process. The caller gets the error from the rejected promise.
+    // Without this listener, an error would crash the process. The caller gets the error from the rejected promise.
     this.#new.client.on('error', () => undefined);
     this.#new.socket.once('close', () => {
       if (!this.#isOpen) return;
@@ -215,7 +216,7 @@ class ProbeSession {
     await this.#new.connect();
   }
 
-  /** @throws any error of the library pg */
+  /** @throws any error from the `pg` library */
   async ask(): Promise<ProbeAnswer> {
     const results = (await this.#new.client.query(QUERY)) as unknown as readonly {
       rows: readonly { xid?: unknown; source?: unknown }[];

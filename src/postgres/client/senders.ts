@@ -17,11 +17,10 @@ const CHECK_INTERVAL: Milliseconds = 50;
  * Normally, pgcm tests a standby by writing a WAL record and waiting for the reply. Where that test is not possible, a
  * receiver counts as stale (not answering) after it has been silent for at least this long. Receivers such as
  * pg_receivewal reply every 10 s by default. After half of wal_sender_timeout, the server also asks them for a reply.
- * This limit also leaves room for a difference between the clocks of two hosts: the time of the last reply comes from
- * the clock of the receiver's host.
+ * The 20 s include a margin for clock skew, because `reply_time` comes from the receiver's clock.
  */
 const SILENT_AT_LEAST: Milliseconds = 20_000;
-/** The limit if wal_sender_timeout is 0. In that case, the server never asks for a reply, so the limit is longer. */
+/** Replaces SILENT_AT_LEAST if wal_sender_timeout is 0. It is longer because the server then never asks for a reply. */
 const SILENT_WITHOUT_TIMEOUT: Milliseconds = 60_000;
 
 /**
@@ -47,7 +46,7 @@ const SETTINGS = `
          ${settingInMs('wal_writer_delay')} AS writer_delay`;
 
 /**
- * When a transaction with an id ends, PostgreSQL writes a WAL record, even after ROLLBACK. The primary sends this
+ * When a transaction that has an XID ends, PostgreSQL writes a WAL record, even after ROLLBACK. The primary sends this
  * record within wal_writer_delay.
  */
 const WRITE_A_RECORD = 'BEGIN; SELECT pg_current_xact_id(); ROLLBACK';
@@ -72,7 +71,8 @@ interface Look {
  * Lists the walsenders of this server. A walsender is marked as stale if its standby no longer answers, or is still
  * catching up. A fast shutdown of this server would wait for such a walsender. An idle standby may be silent for
  * seconds, although it is healthy. So on a primary, pgcm writes one WAL record, which every standby has to acknowledge
- * immediately. Returns when no standby is stale any more, or when the time limit is over.
+ * immediately. The function returns once all standbys have answered and caught up, or after ANSWERS_WITHIN plus
+ * wal_writer_delay.
  */
 export async function inspectSenders(
   connection: Connection,
@@ -108,7 +108,7 @@ function judge(
   waited: Milliseconds,
 ): string | undefined {
   if (!now.standby) return longSilent(now, settings);
-  // A standby that was not connected when `before` was read has just connected, so it is alive.
+  // If a standby is missing from the earlier snapshot, it has only just connected, so it is alive.
   const then = before.find(({ pid }) => pid === now.pid);
   if (then?.reply === now.reply) {
     return `the standby has not acknowledged a record within ${formatDuration(Math.round(waited))}, so its host or its WAL receiver hangs`;

@@ -18,7 +18,7 @@ export interface DataEnd {
   readonly position: bigint;
   /** The size of a WAL file. */
   readonly segmentSize: number;
-  /** Whether this member can have later WAL that it has not replayed yet: in pg_wal, or in an archive. */
+  /** Whether pg_wal or an archive might hold more WAL that this member has not replayed yet. */
   readonly mayHaveMore: boolean;
 }
 
@@ -103,17 +103,17 @@ function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: stri
   }
   const left = wal.history.find((one) => one.timeline === timeline);
   if (left === undefined) {
-    return `${at}, and timeline ${wal.timeline} of ${name} did not develop from timeline ${timeline}`;
+    return `${at}, and timeline ${wal.timeline} of ${name} does not descend from timeline ${timeline}`;
   }
   if (position <= left.position) return undefined;
   return `${at}, and ${name} left this timeline at ${formatPosition(left.position)}`;
 }
 
 /**
- * Detects that two separate promotions used the same timeline number, one in the past of this member and one in the
- * past of the primary. Such timelines usually began at different positions. The history files of the two members show
- * these positions, because PostgreSQL never replaces a history file.
- * @returns a description of the difference. Undefined: no difference was found
+ * Checks whether this member and the primary use the same number for two different timelines, created by separate
+ * promotions. Such timelines usually begin at different positions. The history files of the two members show these
+ * positions, because PostgreSQL never replaces a history file.
+ * @returns a description of the difference, or undefined if none was found
  */
 async function whyOtherPast(
   { dataDirectory, local }: ServerOptions,
@@ -124,20 +124,20 @@ async function whyOtherPast(
 ): Promise<string | undefined> {
   const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
     (error: unknown) => {
-      // The file has no entries. pgcm has created it only to reserve the number of the timeline.
+      // The history file has no entries. pgcm created it only to reserve the timeline number.
       if (hasCode(error, 'invalid-answer')) return undefined;
       throw error;
     },
   );
   const theirs = wal.history.filter((one) => one.timeline < timeline);
   if (own === undefined || isDeepStrictEqual(own, theirs)) return undefined;
-  return `the data is on another timeline ${timeline} than ${name}: two timelines have this number, and they began at different positions`;
+  return `timeline ${timeline} is not the same here as on ${name}: two timelines have this number, and they began at different positions`;
 }
 
 /**
- * Compares the last WAL that this member has replayed with the same part of the primary's WAL. This also finds a
- * difference if two timelines have the same number, and began at the same position. `compareWal` also finds out whether
- * the primary still has the WAL that this member needs next.
+ * Compares the last WAL that this member has replayed with the same part of the primary's WAL. This detects divergence
+ * even between two timelines with the same number and the same start position. Also checks whether the primary still
+ * has the WAL that this member needs next.
  */
 async function compareWal(
   options: ServerOptions,
@@ -171,9 +171,9 @@ async function compareWal(
 }
 
 /**
- * The names of the files in which a primary can have the WAL at this position. There can be several files: if a
- * timeline begins in the middle of a file, PostgreSQL creates a new file, which begins with a copy of the older WAL. The
- * last file in the list contains everything.
+ * Lists the WAL files of the primary that may contain this position. There can be several files: if a timeline begins
+ * in the middle of a file, PostgreSQL creates a new file, which begins with a copy of the older WAL. The last file in
+ * the list contains everything.
  */
 export function filesWith(
   position: bigint,
@@ -190,7 +190,7 @@ export function filesWith(
   });
 }
 
-/** Reads local WAL up to the end of the data. Undefined: this member no longer has the file, or not all of it. */
+/** Reads a part of a local WAL file. Returns undefined if the file is gone or too short. */
 async function readOwnWal(
   { dataDirectory }: ServerOptions,
   { timeline }: DataEnd,
@@ -234,7 +234,7 @@ export function endOf({ recovered, checkpoint, state, ...control }: DataControlF
 
 /** How far this running standby has replayed WAL. */
 async function endOfStandby({ local }: ServerOptions, signal: AbortSignal): Promise<DataEnd> {
-  // Only the replication protocol tells on which timeline the last replayed record is.
+  // Only the replication protocol reports the timeline of the last replayed record.
   return withConnection({ ...local, isReplication: true }, local.timeout, signal, async (connection) => {
     const [row] = await connection.query(
       `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position,

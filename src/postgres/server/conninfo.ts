@@ -2,7 +2,7 @@ import { slotOf } from '../../domain/entitlement.js';
 import type { Upstream } from '../../domain/server.js';
 import type { ServerOptions } from './options.js';
 
-/** With these limits, a connection ends within some seconds if the other host is lost, even during pg_basebackup. */
+/** If the other host is lost, the connection times out within a few seconds, even during pg_basebackup. */
 const LIMITS = {
   connect_timeout: '2',
   keepalives_idle: '2',
@@ -13,7 +13,7 @@ const LIMITS = {
 
 /**
  * The connection string with which libpq connects this member to another member.
- * @param more replaces or adds parameters, for example dbname for pg_rewind, or another application_name for a copy
+ * @param more parameters to add or override, such as dbname for pg_rewind or application_name for pg_basebackup
  */
 export function conninfoTo(
   { member, standbyUser, standbyConninfo }: ServerOptions,

@@ -17,22 +17,25 @@ export interface ControlFileOptions {
   readonly timeout: Milliseconds;
 }
 
-/** The control file, with more values that pgcm needs while PostgreSQL is stopped. */
+/** Extends `ControlFile` with the pg_control fields that pgcm needs while PostgreSQL is stopped. */
 export interface DataControlFile extends ControlFile {
-  /** The data files of a standby may contain changes up to this position. 0 if this server was a primary. */
+  /**
+   * The minimum recovery point: the data files of a standby may contain changes up to this position. The position is 0
+   * if the server last ran as a primary.
+   */
   readonly recovered: TimelineSwitch;
   /** The size of a WAL file, in bytes. */
   readonly segmentSize: number;
 }
 
-/** Where Debian's packages and PostgreSQL's own packages for Red Hat install pg_controldata. */
+/** The location of pg_controldata in the Debian packages and in the PGDG RPMs. */
 const FOLDERS = (version: string): readonly string[] => [
   `/usr/lib/postgresql/${version}/bin`,
   `/usr/pgsql-${version}/bin`,
 ];
 
 /**
- * Reads the control file of a data directory, even if the server does not run.
+ * Reads the control file of a data directory, even if the server is not running.
  * @throws PgcmError `unavailable`, `timed-out`, `invalid-answer`
  */
 export async function readControlFile(
@@ -83,8 +86,9 @@ async function versionOf(dataDirectory: string): Promise<string> {
 export function parseControlData(text: string, dataDirectory: string): DataControlFile {
   const bad = (what: string): PgcmError =>
     new PgcmError('invalid-answer', `pg_controldata of ${dataDirectory}: ${what}`);
-  // If the checksum of the control file is wrong, pg_controldata prints a warning and possibly wrong values. Its exit
-  // status is still 0. So refuse these values. Since version 17, the warning begins with the name of the program.
+  // If the checksum of the control file is wrong, pg_controldata prints a warning and possibly wrong values. It still
+  // exits with status 0, so we have to look for the warning. Since version 17, the warning begins with the name of the
+  // program.
   const warning = /^(pg_controldata: )?warning:.*/im.exec(text)?.[0];
   if (warning !== undefined) throw bad(quote(warning, 120));
   const value = (label: string): string => {

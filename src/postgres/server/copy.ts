@@ -20,13 +20,14 @@ import { unfinishedWork } from './state-files.js';
 /** The time limit for pg_basebackup. It can be this long because TCP keepalives detect a dead host within seconds. */
 const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
-/** In bytes. The copy also needs room for the WAL that the primary writes during the copy. */
+/** Extra disk space, in bytes, for the WAL that the primary writes during the copy. */
 const ROOM_FOR_WAL = 1024 ** 3;
 
 /**
- * Replaces the data of this member with a copy of the data of `from`. Old data that is still usable stays until the
- * copy is complete. The PostgreSQL of this member must be stopped.
- * @throws PgcmError `refused` if an administrator has to change something; `unavailable`, `timed-out`, `aborted`
+ * Replaces this member's data with a base backup of the upstream server (`from`). Old data that is still usable stays
+ * until the copy is complete. The PostgreSQL of this member must be stopped.
+ * @throws PgcmError `refused` if an administrator has to change something; otherwise `unavailable`, `timed-out` or
+ * `aborted`
  */
 export async function copy(
   options: ServerOptions,
@@ -56,7 +57,7 @@ export async function copy(
 }
 
 /**
- * Checks that the old data belongs to the same cluster as `from`, and backs up its configuration files.
+ * Checks that the old data belongs to the same cluster as the upstream server, and backs up its configuration files.
  * Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
  */
 async function checkOldData(
@@ -151,8 +152,8 @@ export function parseProgress(text: string): CopyProgress | undefined {
 }
 
 /**
- * Checks whether the disks have room for the rest of the copy. This is only possible after pg_basebackup has begun,
- * because pg_basebackup reports the size of the data only then.
+ * Checks whether the disks have room for the rest of the copy. The check runs during the copy, because the total size
+ * comes from pg_basebackup's first progress report.
  * @throws PgcmError `refused` if there is not enough room
  */
 async function checkRoom(

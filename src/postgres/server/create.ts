@@ -20,8 +20,8 @@ const LIMIT: Milliseconds = 10 * 60_000;
 const CHECKPOINT_ROLE = 15;
 
 /**
- * Creates a new database cluster with checksums, and the roles that pgcm needs. Does not start PostgreSQL. Later,
- * PostgreSQL first starts as a standby, like every other member. Then pgcm promotes this standby.
+ * Runs initdb with data checksums enabled, and creates the roles that pgcm needs. Does not start PostgreSQL. Like every
+ * member, the new server will start as a standby. pgcm then promotes it.
  * @returns the system identifier
  * @throws PgcmError `refused` if the data directory is not empty
  */
@@ -173,8 +173,8 @@ function roles({ standbyUser, standbyPassword }: ServerOptions, version: number)
 }
 
 /**
- * Runs SQL statements in the single-user mode of PostgreSQL, so nobody else can connect. One statement contains a
- * password. So the statements are in the standard input, and not in the arguments, which other users can see.
+ * Runs SQL statements in the single-user mode of PostgreSQL, so nobody else can connect. The statements are passed on
+ * stdin, because one contains a password, and other users can see command-line arguments.
  */
 async function runSql(
   options: ServerOptions,
@@ -208,12 +208,14 @@ async function run(
   );
 }
 
-/** Quotes a name for SQL. pg_hba.conf and pg_ident.conf have the same rule. */
+/** Quotes a name for SQL. pg_hba.conf and pg_ident.conf use the same quoting. */
 function quoteName(name: string): string {
   return `"${name.replace(/"/g, '""')}"`;
 }
 
-/** Quotes a text for SQL. Refuses line breaks, because the single-user mode ends a statement at an empty line. */
+/**
+ * Quotes a string literal for SQL. Refuses line breaks, because the single-user mode ends a statement at an empty line.
+ */
 function quoteText(text: string): string {
   if (/[\n\0]/.test(text)) throw new PgcmError('usage', 'the password of the standbys contains a line break');
   return `'${text.replace(/'/g, "''")}'`;

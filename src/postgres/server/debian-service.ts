@@ -6,8 +6,8 @@ import type { ServerOptions } from './options.js';
 
 /**
  * Debian's own service starts PostgreSQL at every boot, unless the file start.conf beside postgresql.conf says
- * `disabled`. This function writes `disabled`, so that only pgcm starts PostgreSQL. A running PostgreSQL continues.
- * @returns the changed file. Undefined if there was nothing to change
+ * `disabled`. This function writes `disabled`, so that only pgcm starts PostgreSQL. It does not stop a running server.
+ * @returns the path of start.conf, or undefined if there was nothing to change
  * @throws PgcmError `unavailable` if the file cannot be changed
  */
 export async function disableDebianService({

@@ -3,12 +3,12 @@ import type { ControlFile, TimelineSwitch } from '../../domain/postgres.js';
 /** What is known about the data of an old primary, and about the new primary that it should follow. */
 export interface Evidence {
   readonly control: ControlFile;
-  /** The earlier timelines that led to the timeline of the old primary. Undefined if the history file is missing. */
+  /** The timeline history of the old primary, or undefined if its history file is missing. */
   readonly ownHistory: readonly TimelineSwitch[] | undefined;
   readonly primary: {
     readonly systemIdentifier: string;
     readonly timeline: number;
-    /** The earlier timelines that led to the timeline of the new primary. The oldest timeline comes first. */
+    /** The timeline history of the new primary, oldest timeline first. */
     readonly history: readonly TimelineSwitch[];
   };
 }
@@ -24,18 +24,18 @@ export interface UnsafeRejoin {
    * new copy of the primary's data.
    */
   readonly remedy: 'rewind' | 'copy';
-  /** Whether a later check may have another result, because the old primary may still be shutting down. */
+  /** True if the old primary may still be shutting down, so that it is worth checking again. */
   readonly isTemporary: boolean;
 }
 
 /**
- * Returns undefined if the new primary has every WAL record that the old primary wrote. Then the old primary may follow
- * the new primary. The new primary has all these records if all of these conditions are true:
+ * Returns why the old primary cannot safely become a standby, or undefined if it can. The new primary must have every
+ * WAL record that the old primary wrote. That is the case if all of the following are true:
  *
  * - both servers have the same system identifier;
  * - the old primary was shut down cleanly, so its last record is the checkpoint in its control file;
  * - the history of the new primary contains the timeline of the old primary, with the same earlier timelines;
- * - the new primary left the timeline of the old primary at a WAL position after this checkpoint.
+ * - the new primary forked off that timeline after the old primary's shutdown checkpoint.
  */
 export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): UnsafeRejoin | undefined {
   const copy = (why: string): UnsafeRejoin => ({ why, remedy: 'copy', isTemporary: false });
@@ -52,7 +52,7 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
   const leaving = primary.history[left];
   if (leaving === undefined) {
     return copy(
-      `it is on timeline ${control.timeline}, which did not lead to the primary's timeline ${primary.timeline}. These timelines did: ${timelines(primary.history)}`,
+      `it is on timeline ${control.timeline}, which is not an ancestor of the primary's timeline ${primary.timeline}. The ancestors are: ${timelines(primary.history)}`,
     );
   }
   const differs = differentPast(control.timeline, ownHistory, primary.history.slice(0, left));

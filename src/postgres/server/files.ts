@@ -8,8 +8,8 @@ import { ifExists } from '../../util/if-exists.js';
  */
 export async function replaceDurably(path: string, content: string): Promise<void> {
   if ((await ifExists(readFile(path, 'utf8'))) === content) {
-    // An earlier call may have written this content, and then been killed before syncFolder. Without changes in the
-    // folder, syncFolder is fast.
+    // An earlier call may have written this content, and then been killed before syncFolder. Syncing again is cheap if
+    // the folder has not changed.
     return syncFolder(dirname(path));
   }
   const temporary = `${path}.pgcm-new`;
@@ -37,7 +37,7 @@ export async function makeFolder(path: string): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 });
 }
 
-/** Makes new, renamed and removed names in a folder durable. */
+/** Calls fsync on a folder, so that file creations, renames and deletions in it survive a power failure. */
 export async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, 'r');
   try {

@@ -10,8 +10,8 @@ import { historyName, parseTimelineHistory, walFileName } from './timeline-histo
  */
 
 /**
- * The content of a history file that only reserves a timeline number. PostgreSQL ignores this line. So the file names
- * no earlier timeline, and no member can switch to the reserved timeline.
+ * The content of a history file that only reserves a timeline number. The file holds just a comment. Because it lists
+ * no parent timeline, no member can switch to the reserved timeline.
  */
 const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
 
@@ -19,10 +19,10 @@ const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
 const PAGE = 8_192n;
 
 /**
- * Makes sure that the next promotion uses the timeline `next`. A promotion takes the first timeline number that has no
+ * Forces the next promotion to use the given timeline number. A promotion takes the first timeline number that has no
  * history file. So this function creates the missing history files of all lower numbers. Standbys need these files,
  * too: they ask the primary for the history file of every timeline after their own timeline.
- * @throws PgcmError `conflict` if this timeline, or a later one, already has a history
+ * @throws PgcmError `conflict` if the given timeline, or a later one, already has a history file
  */
 export async function reserveTimelines(dataDirectory: string, next: number): Promise<void> {
   const folder = join(dataDirectory, 'pg_wal');
@@ -39,9 +39,9 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
 }
 
 /**
- * Removes history files that would mislead the recovery of this data. PostgreSQL follows the newest history, and
- * refuses to start if its own data is not in that history. Such files come from promotions that failed, or that pgcm
- * abandoned. If PostgreSQL needs a removed file later, it gets this file from its primary.
+ * Removes history files that would send recovery to the wrong timeline. Failed or abandoned promotions leave such files
+ * behind. PostgreSQL follows the newest history file, and refuses to start if its data has diverged from that history.
+ * If PostgreSQL needs a removed file later, it gets this file from its primary.
  * @returns the removed timelines
  */
 export async function removeUnfitHistories(
@@ -65,7 +65,7 @@ async function timelinesIn(folder: string): Promise<readonly number[]> {
   return names.filter((name) => /^[0-9A-F]{8}\.history$/.test(name)).map((name) => Number.parseInt(name, 16));
 }
 
-/** Whether recovery can continue from this data to the timeline `timeline`, with the WAL in `folder`. */
+/** Whether recovery can get from the state in the control file to the given timeline, using the WAL in `folder`. */
 async function isContinuation(
   folder: string,
   timeline: number,
@@ -97,16 +97,16 @@ async function readHistory(
 }
 
 /**
- * Whether this member has the first WAL of a timeline. A standby that was connected to a new primary only for a moment
- * can have the history file of the new timeline, but no WAL of this timeline. With this history file, PostgreSQL would
- * replay all WAL of the old timeline, even the WAL after the position at which the new timeline began.
+ * Whether this member has the first WAL page of a timeline. A standby that was connected to a new primary only for a
+ * moment can have the history file of the new timeline, but no WAL of this timeline. PostgreSQL would then replay the
+ * old timeline to its end, past the point where the new timeline forked off.
  */
 async function hasPage(folder: string, timeline: number, at: bigint, segmentSize: bigint): Promise<boolean> {
   const page = at - (at % PAGE);
   const file = await open(join(folder, walFileName(timeline, at, segmentSize))).catch(() => undefined);
   if (file === undefined) return false;
   try {
-    // Each page contains its own position. If the page was not received, it is empty or has another position.
+    // A page header contains the LSN of the page. A page that was never received is zeroed or has a different LSN.
     const { buffer, bytesRead } = await file.read(Buffer.alloc(8), 0, 8, Number(page % segmentSize) + 8);
     return bytesRead === 8 && buffer.readBigUInt64LE() === page;
   } finally {

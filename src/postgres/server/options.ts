@@ -8,9 +8,12 @@ export interface ServerOptions {
   /** The name of this member. */
   readonly member: string;
   readonly dataDirectory: string;
-  /** The folder of PostgreSQL's programs. Empty: the usual folder for the version of the data. */
+  /**
+   * The directory with PostgreSQL's binaries. If empty, pgcm uses the standard location for the data directory's major
+   * version.
+   */
   readonly binDir: string;
-  /** The path of postgresql.conf. Empty: the file in the data directory. */
+  /** The path of postgresql.conf. If empty, pgcm uses the one in the data directory. */
   readonly configFile: string;
   /** PostgreSQL appends its output to this file. */
   readonly logFile: string;
@@ -20,8 +23,8 @@ export interface ServerOptions {
   readonly local: PostgresOptions;
   /** The role with which members connect to each other. */
   readonly standbyUser: string;
-  /** `create` gives this password to the role `standbyUser`. Undefined: the role gets no password. */
+  /** The password that `standbyUser` gets when pgcm creates the cluster. If undefined, no password is set. */
   readonly standbyPassword?: string | undefined;
-  /** More parameters for connections between members, in the format of libpq. */
+  /** Extra parameters for connections between members, as a libpq connection string. */
   readonly standbyConninfo: string;
 }

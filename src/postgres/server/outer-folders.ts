@@ -4,16 +4,16 @@ import { PgcmError } from '../../domain/errors.js';
 
 /**
  * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. This file calls
- * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot swap in a new base backup
- * by renaming it. Instead, pgcm writes the backup to one of these two subfolders: the one that the old data does not
- * use.
+ * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot rename the folder to swap
+ * in a new base backup. Instead, pgcm alternates between the two subfolders below: the backup goes into whichever one
+ * the old data does not use.
  */
 const PLACES = ['pgcm-1', 'pgcm-2'];
 const PLACE = /\/pgcm-[12]$/;
 
 export interface OuterFolders {
   readonly tablespaces: readonly string[];
-  /** Undefined: pg_wal is in the data directory. */
+  /** The target of the pg_wal symlink, or undefined if pg_wal is an ordinary directory. */
   readonly wal: string | undefined;
 }
 
@@ -28,10 +28,10 @@ export async function outerFoldersOf(data: string): Promise<OuterFolders> {
 }
 
 /**
- * Finds an empty place for a copy of a tablespace or of pg_wal.
+ * Chooses and clears the subfolder that will receive the new copy of a tablespace or of pg_wal.
  * @param location for a tablespace, its folder on the primary; for pg_wal, the outer folder that the old data uses
- * @param old the folders of the old data. They stay as they are.
- * @throws PgcmError `refused` if the folder does not exist on this host
+ * @param old the outer folders of the data that is being replaced. They are left untouched.
+ * @throws PgcmError `refused` if the outer folder does not exist on this host
  */
 export async function placeFor(location: string, old: OuterFolders): Promise<string> {
   const base = location.replace(PLACE, '');
@@ -44,11 +44,11 @@ export async function placeFor(location: string, old: OuterFolders): Promise<str
     // oxfmt-ignore
     throw new PgcmError(
       'refused',
-      `the primary has data in ${base}, and this host has no such folder: create this folder, and make the user of PostgreSQL its owner. If the data needs a separate disk, mount the disk there`,
+      `the primary has data in ${base}, and this host has no such folder: create this folder, and make the PostgreSQL system user its owner. If the data needs a separate disk, mount the disk there`,
     );
   const [first = '', second = ''] = PLACES.map((name) => join(base, name));
   const place = [...old.tablespaces, old.wal].includes(first) ? second : first;
-  // An interrupted copy may have left something.
+  // An interrupted copy may have left files behind.
   await rm(place, { recursive: true, force: true });
   return place;
 }
@@ -61,7 +61,7 @@ export async function deleteData(data: string, keep?: OuterFolders): Promise<voi
   const { tablespaces, wal } = await outerFoldersOf(data);
   const version = (await readFile(join(data, 'PG_VERSION'), 'utf8').catch(() => '')).trim();
   for (const tablespace of tablespaces.filter((one) => !keep?.tablespaces.includes(one))) {
-    // Other versions of PostgreSQL can use the same folder.
+    // Delete only this version's files, because other PostgreSQL versions may share the tablespace folder.
     await deletePlace(tablespace, (name) => name.startsWith(`PG_${version}_`));
   }
   if (wal !== undefined && wal !== keep?.wal)

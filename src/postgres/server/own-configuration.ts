@@ -5,9 +5,9 @@ import type { ServerOptions } from './options.js';
 import { quoteSetting } from './settings.js';
 
 /**
- * Saves the configuration files of this member in the state directory. pg_rewind or pg_basebackup replaces the files in
- * the data directory by the files of the primary. But this member needs its own files, for example with its own port
- * and memory limits. If postgresql.conf is outside of the data directory, there is nothing to save.
+ * Saves the configuration files of this member in the state directory. Otherwise pg_rewind or pg_basebackup would
+ * overwrite them with the primary's, and the member would lose its own settings, such as its port and memory limits. If
+ * postgresql.conf is outside of the data directory, there is nothing to save.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
   if (options.configFile !== '') return;
@@ -17,8 +17,8 @@ export async function saveConfiguration(options: ServerOptions): Promise<void> {
 }
 
 /**
- * Writes the saved files into the new data directory. A new member has no saved files. So it keeps the copied files of
- * the primary, and this function only changes the port and the folder of the socket.
+ * Writes the saved files into the new data directory. A new member has no saved files. It keeps the files copied from
+ * the primary, and only the port and the socket directory are changed.
  */
 export async function restoreConfiguration(options: ServerOptions, data: string): Promise<void> {
   if (options.configFile !== '') return;

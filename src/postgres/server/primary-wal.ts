@@ -14,7 +14,7 @@ import { parseTimelineHistory } from './timeline-history.js';
 export interface PrimaryWal {
   readonly systemIdentifier: string;
   readonly timeline: number;
-  /** The earlier timelines that led to this timeline. The oldest one comes first. */
+  /** The ancestors of the current timeline, oldest first. */
   readonly history: readonly TimelineSwitch[];
   readonly flushed: bigint;
   /** The timeline of the last checkpoint. pg_rewind only works if this is the current timeline of the primary. */
@@ -41,7 +41,7 @@ const walAnswer = z.object({
 const LONGEST_HISTORY = 1_000_000;
 
 /**
- * Reads how far a primary has flushed WAL, on which timeline, and which earlier timelines led to this timeline.
+ * Reads a primary's WAL flush position, current timeline and timeline history.
  * @throws PgcmError `unavailable` if the member does not answer, or is not a primary
  */
 export async function readPrimaryWal(
@@ -53,7 +53,7 @@ export async function readPrimaryWal(
   const answer = await askMember(options, primary, walAnswer, signal, {
     systemIdentifier: '(SELECT system_identifier::text FROM pg_control_system())',
     checkpointTimeline: '(SELECT timeline_id FROM pg_control_checkpoint())',
-    // The functions in this CASE fail on a standby. But on a standby, PostgreSQL does not evaluate them.
+    // The CASE skips these functions on a standby, where they would fail.
     primary: `CASE WHEN NOT pg_is_in_recovery() THEN json_build_object(
       'timeline', ${WRITTEN_TIMELINE}, 'flushed', pg_current_wal_flush_lsn(),
       'history', encode(pg_read_binary_file(${history}, 0, ${LONGEST_HISTORY}, true), 'base64')) END`,
@@ -77,7 +77,7 @@ export interface WalPart {
   readonly length: number;
 }
 
-/** Reads parts of WAL files of another member. An entry of the result is undefined if that file is missing. */
+/** Reads byte ranges from another member's WAL files. An entry of the result is undefined if that file is missing. */
 export async function readWalParts(
   options: ServerOptions,
   from: Upstream,
@@ -117,8 +117,8 @@ export async function askStandby(
 }
 
 /**
- * Runs a query in the PostgreSQL of another member, with the role `standbyUser`. Uses psql, because psql is built on
- * libpq, and only libpq understands all parameters of standby-conninfo, for example passfile.
+ * Runs a query on another member, logged in as `options.standbyUser`. Uses psql, because psql is built on libpq, and
+ * only libpq understands all parameters of standby-conninfo, for example passfile.
  * @param fields an SQL expression for each field of the answer
  * @throws PgcmError `unavailable`, `timed-out`, `aborted`, `invalid-answer`
  */

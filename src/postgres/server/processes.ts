@@ -8,8 +8,8 @@ import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
 
 /**
- * A process that uses a data directory. The functions in this file find such processes in /proc, and start no program.
- * Synchronous calls are harmless there, because /proc is not on a disk.
+ * A process that uses a data directory. The functions in this file find such processes by reading /proc, without
+ * running an external program. They can use synchronous reads, because /proc involves no disk I/O.
  */
 export interface DataProcess {
   readonly pid: number;
@@ -29,12 +29,12 @@ export const USED_DATA = 'PGCM_USED_DATA';
 const PROGRAMS = new Set(['postgres', 'pg_rewind', 'pg_basebackup', 'initdb']);
 
 /**
- * A flag of the kernel (PF_FORKNOEXEC): the process was forked, and has not started another program. All processes of
- * PostgreSQL have this flag, except for the postmaster.
+ * The kernel's PF_FORKNOEXEC flag: the process was forked, but has not called exec(). All processes of PostgreSQL have
+ * this flag, except for the postmaster.
  */
 const FORKED = 0x40;
 
-/** How long the kernel may need to end killed processes. */
+/** How long to wait for processes to exit after SIGKILL. */
 export const KILL_LIMIT: Milliseconds = 10_000;
 
 /** The running postmaster of this data directory. This is fast, because only one process is checked. */
@@ -60,8 +60,8 @@ export async function findProcesses(dataDirectory: string): Promise<readonly Dat
 }
 
 /**
- * Kills all processes that use this data directory, and waits until they have ended.
- * @throws PgcmError `timed-out` if a process does not end, for example because its disk hangs
+ * Kills all processes that use this data directory, and waits until they have exited.
+ * @throws PgcmError `timed-out` if a process does not exit, for example because it is stuck in disk I/O
  */
 export async function killProcesses(
   dataDirectory: string,
@@ -94,7 +94,7 @@ export function sendSignal(pid: number, name: NodeJS.Signals): boolean {
   }
 }
 
-/** Undefined if the process has ended. */
+/** Returns undefined if the process has exited. */
 export function findProcess(pid: number): DataProcess | undefined {
   return look(pid);
 }
@@ -104,7 +104,7 @@ export function isAlive({ pid, started }: DataProcess): boolean {
   return look(pid)?.started === started;
 }
 
-/** Undefined if the process has ended. */
+/** Returns undefined if the process has exited. */
 function look(pid: number): (DataProcess & { readonly isForked: boolean }) | undefined {
   const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
   // The second field is the name of the program, in parentheses. The name can contain blanks and parentheses, too. So
@@ -132,7 +132,7 @@ function isMarked(pid: number, dataDirectory: string): boolean {
   return environment?.split('\0').includes(`${USED_DATA}=${dataDirectory}`) ?? false;
 }
 
-/** Returns undefined if `read` fails. This is normal: the process may have ended, or may belong to another user. */
+/** Returns undefined if `read` fails. This is normal: the process may have exited, or may belong to another user. */
 function attempt<T>(read: () => T): T | undefined {
   try {
     return read();

@@ -6,13 +6,13 @@ import { exec, type ExecResult } from '../../util/exec.js';
 import type { ServerOptions } from './options.js';
 import { KILL_LIMIT, killProcesses, USED_DATA } from './processes.js';
 
-/** The folders in which Debian's packages and PostgreSQL's own packages for Red Hat install each version. */
+/** Where each major version is installed on Debian and on Red Hat (PGDG packages). */
 const PLACES = [
   { folder: '/usr/lib/postgresql', version: /^(\d+)$/ },
   { folder: '/usr', version: /^pgsql-(\d+)$/ },
 ];
 
-/** Finds a program of PostgreSQL. Its version is the version of the data, or the newest version if there is no data. */
+/** Finds the PostgreSQL binary that matches the data directory's version, or the newest one if there is no data. */
 export async function programOf(options: ServerOptions, name: string): Promise<string> {
   if (options.binDir !== '') return join(options.binDir, name);
   const version = await readFile(join(options.dataDirectory, 'PG_VERSION'), 'utf8').catch(() => '');
@@ -53,15 +53,15 @@ export interface RunOptions {
   readonly timeout: Milliseconds;
   /** The standard input. */
   readonly input?: string;
-  /** Gets the standard error while the program runs. */
+  /** Called with each chunk that the program writes to stderr. */
   readonly onError?: (text: string) => void;
 }
 
 /**
  * Runs a program that changes the data while PostgreSQL is stopped. Does not throw if the program fails: the result
- * contains the exit status. When this function ends, the program and its children have ended, also after an abort. If
- * pgcm is killed, the program continues. The next pgcm process kills it before touching the data.
- * @throws PgcmError like `exec`
+ * contains the exit status. The program and its children do not outlive this call, even if it is aborted. But if pgcm
+ * itself is killed, the program keeps running. The next pgcm process then kills it before touching the data.
+ * @throws PgcmError in the same cases as `exec`
  */
 export async function runOnData(
   options: ServerOptions,
@@ -70,19 +70,19 @@ export async function runOnData(
   { signal, ...more }: RunOptions,
 ): Promise<ExecResult> {
   const program = await programOf(options, name);
-  // Without LC_ALL=C, PostgreSQL would translate its messages, and `reasonIn` would not find the reason of a failure.
+  // Without LC_ALL=C, PostgreSQL would translate its messages, and `reasonIn` would not find the error line.
   const environment = ['LC_ALL=C', `${USED_DATA}=${options.dataDirectory}`];
   try {
     return await exec('env', [...environment, program, ...args], {
       ...more,
       signal,
-      // The arguments contain connection strings, and are too long for a message.
+      // Keep the arguments out of error messages: they contain long connection strings.
       what: `${name} for ${options.dataDirectory}`,
       // pg_basebackup prints its progress every second, and may run for days.
       maxOutput: 256 * 1024 * 1024,
     });
   } catch (error) {
-    // `exec` kills the program, but does not wait long for its end. So make sure here that the program has ended.
+    // `exec` kills the program, but waits only briefly for it to exit. Make sure that it is really gone.
     await killProcesses(options.dataDirectory, KILL_LIMIT, new AbortController().signal);
     throw error;
   }

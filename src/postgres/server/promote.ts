@@ -45,8 +45,8 @@ const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
 
 /**
- * Promotes a running standby. If the server was already promoted to this timeline, the function only completes the work
- * of the earlier call. See `Server.promote`.
+ * Promotes a running standby. Safe to retry: if the server is already a primary on `timeline`, only the remaining steps
+ * run. See `Server.promote`.
  */
 export async function promote(
   options: ServerOptions,
@@ -62,7 +62,7 @@ export async function promote(
       await connection.query('SELECT pg_promote(false)');
       await untilPromoted(connection, on);
     }
-    // The promotion has removed this file. Create it again, so that PostgreSQL starts as a standby the next time.
+    // The promotion has removed standby.signal. Create it again, so that PostgreSQL starts as a standby the next time.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
       flushed(options, connection, timeline),
@@ -77,13 +77,13 @@ export async function promote(
 /** The delay before the first checkpoint, so that clients can connect to the new primary first. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
-/** How long `finishPromotion` delays the first checkpoint at most, while commits are still blocked. */
+/** The longest time that `finishPromotion` waits for the barrier (explained below) to be removed. */
 const BARRIER_LIMIT: Milliseconds = 10_000;
 const NEXT_LOOK: Milliseconds = 50;
 
 /**
  * Does the part of a promotion that is not urgent: re-enables restore_command, which `promote` has disabled, and starts
- * the first checkpoint. Other members can only be rewound to the new primary after this checkpoint.
+ * the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
  * wait (see synchronous-names.ts). If the barrier is removed during a checkpoint, commits still wait until the
@@ -130,7 +130,7 @@ async function flushed(options: ServerOptions, connection: Connection, timeline:
   if (row?.['timeline'] !== timeline) {
     throw new PgcmError(
       'conflict',
-      `${placeOf(options.local)} should be promoted to timeline ${timeline}, but it writes timeline ${String(row?.['timeline'])}`,
+      `${placeOf(options.local)} should have been promoted to timeline ${timeline}, but is on timeline ${String(row?.['timeline'])}`,
     );
   }
   const position = parsePosition(textOf(row['position']));

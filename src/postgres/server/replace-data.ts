@@ -8,20 +8,21 @@ import { deleteData, outerFoldersOf } from './outer-folders.js';
 import { findPostmaster, killProcesses } from './processes.js';
 import { markFinished, markUnfinished, unfinishedWork, type UnfinishedWork } from './state-files.js';
 
-/** How long the kernel may need to end killed processes. */
+/** How long to wait for killed processes to exit. */
 const KILL_LIMIT: Milliseconds = 10_000;
 
 /** A new file system can contain this folder. The folder does not count as data. */
 export const LOST_AND_FOUND = 'lost+found';
 
-/** New data is built in a folder beside the data directory. The name of this folder ends with this text. */
+/** The suffix of the folder beside the data directory in which the new data is built. */
 const NEW = '.pgcm-new';
-/** The name of the old data directory gets this ending before pgcm removes the directory. */
+/** The old data directory is renamed with this suffix before it is deleted. */
 const OLD = '.pgcm-old';
 
 /**
- * Creates new data in an empty folder. All new data has to be on disk when this function ends. `makeRoom` deletes the
- * old data, but only if an interrupted copy or rewind has made the old data useless.
+ * Creates new data in an empty folder. All new data must be flushed to disk before the function returns. The function
+ * can call `makeRoom` to free disk space. That deletes the old data, but only if an interrupted copy or rewind has left
+ * it unusable.
  */
 export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
 
@@ -112,8 +113,8 @@ async function fillInPlace(
 
 /**
  * Makes sure that no other process changes the data. If pgcm was killed, a pg_rewind or pg_basebackup that it had
- * started may still run. This function ends such programs.
- * @throws PgcmError `conflict` if PostgreSQL runs
+ * started may still be running. This function kills them.
+ * @throws PgcmError `conflict` if PostgreSQL is running
  */
 export async function endOrphans(
   { dataDirectory }: Pick<ServerOptions, 'dataDirectory'>,
@@ -132,7 +133,7 @@ export async function endOrphans(
 /** Whether the data directory can be renamed. This is impossible for a mount point. */
 async function canBuildBeside(data: string): Promise<boolean> {
   const isWritable = await access(dirname(data), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
-  // The fifth field is the mount point. The kernel writes blanks as octal numbers.
+  // The fifth field is the mount point. The kernel escapes a space as \040.
   const mounts = (await readFile('/proc/self/mountinfo', 'utf8'))
     .split('\n')
     .map((line) => line.split(' ')[4]);
@@ -140,8 +141,8 @@ async function canBuildBeside(data: string): Promise<boolean> {
 }
 
 /**
- * The real path of the data directory. If the data directory is a symbolic link, the link stays, and the target of the
- * link is replaced.
+ * The real path of the data directory. Symbolic links are resolved, so that `replaceData` replaces the target of a link
+ * and not the link itself.
  */
 async function resolved(dataDirectory: string): Promise<string> {
   const found = await realpath(dataDirectory).catch(() => undefined);

@@ -2,14 +2,14 @@ import { textOf, type Connection, type Row } from '../client/connection.js';
 import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
 
 /**
- * During a promotion, PostgreSQL runs restore_command several times, to look for later timelines. Some backup programs
- * need a second each time. So pgcm replaces the command with `false` until the promotion has ended.
+ * During a promotion, PostgreSQL runs restore_command several times, to look for later timelines. With some backup
+ * tools, each call takes one second. So pgcm replaces the command with `false` until the promotion has ended.
  *
- * pgcm writes the replacement to postgresql.auto.conf. If the user's command was in this file, the replacement contains
- * this command as a shell comment. So the command is not lost if pgcm is killed during the promotion.
+ * pgcm writes the replacement to postgresql.auto.conf. If that overwrites the original command, pgcm appends the
+ * original to `false` as a shell comment. This way, the original survives even if pgcm is killed during the promotion.
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<void> {
-  // If restore_command is not set, the slow query of pg_settings is not necessary.
+  // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
   const [shown] = await connection.query('SHOW restore_command');
   if (textOf(shown?.['restore_command']) === '') return;
   const row = await commandOf(connection);
@@ -23,15 +23,15 @@ export async function resumeRestoreCommand(connection: Connection): Promise<void
   const command = textOf((await commandOf(connection))?.['setting']);
   if (!command.startsWith(PAUSED_COMMAND)) return;
   const kept = command.slice(PAUSED_COMMAND.length);
-  // Without a line in postgresql.auto.conf, PostgreSQL uses the command in postgresql.conf again.
+  // After RESET, PostgreSQL uses the command in postgresql.conf again.
   const change = kept === '' ? 'RESET restore_command' : `SET restore_command = ${quoteText(kept)}`;
   await connection.query(`ALTER SYSTEM ${change}`);
   await connection.query('SELECT pg_reload_conf()');
 }
 
 /**
- * The current restore_command. Undefined before PostgreSQL 14: a change would need a restart there, so pgcm leaves the
- * command as it is.
+ * Reads restore_command from pg_settings. Returns undefined on PostgreSQL 13 and older, where pgcm leaves the setting
+ * alone because changing it requires a restart.
  */
 async function commandOf(connection: Connection): Promise<Row | undefined> {
   const [row] = await connection.query(

@@ -19,20 +19,22 @@ import { endOrphans } from './replace-data.js';
 import { makeStandby } from './settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
 
-/** A checkpoint of a busy primary can take minutes. pgcm does not wait that long, but tries the rewind again later. */
+/**
+ * How long to wait for a checkpoint on the primary. A busy primary can need minutes; pgcm then retries the rewind
+ * later.
+ */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
 /**
- * The limit for pg_rewind, and for the crash recovery before it. Each of them can take hours if there is much data or
- * WAL.
+ * The timeout for pg_rewind, and for the crash recovery before it. Either can take hours with a lot of data or WAL.
  */
 const LIMIT: Milliseconds = 6 * 3_600_000;
 
 /**
- * Runs pg_rewind, which undoes all local changes that the primary `from` never received. PostgreSQL must be stopped.
+ * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
  *
- * If the rewind is aborted before pg_rewind changes the data, the data stays usable. After a later abort, the member
- * needs a new base backup.
+ * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If it is aborted after that point,
+ * the member needs a new base backup.
  * @throws PgcmError `refused` if the member needs a new base backup. A state file then marks the data as unusable. The
  *   error is also `refused` if the data belongs to another cluster, but such data is not marked. Other errors:
  *   `unavailable`, `timed-out`, `aborted`
@@ -75,8 +77,7 @@ async function untilCheckpoint(
 }
 
 /**
- * pg_rewind needs data that was shut down cleanly. If PostgreSQL ended in another way, this function first lets it
- * replay the WAL in the data directory, and shut down.
+ * pg_rewind requires a clean shutdown. If there was none, this function runs crash recovery in single-user mode.
  */
 async function ensureCleanShutdown(
   options: ServerOptions,
@@ -146,7 +147,7 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
 /**
  * Checks that the data no longer diverges from the primary. pg_rewind compares only timeline numbers, so it can miss a
  * difference between two timelines with the same number.
- * @returns true if pg_rewind has changed the data. False: no change was necessary
+ * @returns true if pg_rewind changed the data, false if no change was needed
  */
 async function checkResult(
   options: ServerOptions,
@@ -175,9 +176,9 @@ async function checkResult(
 }
 
 /**
- * After pg_rewind, PostgreSQL has to replay the WAL since the last checkpoint that both members have. If the primary
- * has removed some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files first, so it
- * is enough to look for the oldest file that this member lacks.
+ * After pg_rewind, PostgreSQL has to replay all WAL from the last common checkpoint onwards. If the primary has removed
+ * some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files first, so it is enough
+ * to look for the oldest file that this member lacks.
  */
 async function checkWal(
   options: ServerOptions,

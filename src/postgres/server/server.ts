@@ -32,7 +32,10 @@ const LOOK_LIMIT: Milliseconds = 2_000;
 export class PostgresServer implements Server {
   readonly #options: ServerOptions;
   readonly #log: Log;
-  /** The system identifier that `look` found last. Undefined if there was no data, or if `look` has not run yet. */
+  /**
+   * The system identifier from the last call to `look()`. Undefined before the first call, or if the data directory was
+   * empty.
+   */
   #known: string | undefined;
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
   /** Aborts `#finish`, which completes a promotion in the background. */
@@ -149,8 +152,8 @@ export class PostgresServer implements Server {
   }
 
   /**
-   * Kills programs that are left over from an earlier pgcm process. A pg_rewind or pg_basebackup could still change the
-   * data.
+   * Kills programs that are left over from an earlier pgcm process. An orphaned pg_rewind or pg_basebackup could still
+   * be writing to the data directory.
    */
   async #endOrphans(signal: AbortSignal): Promise<void> {
     const { dataDirectory } = this.#options;
@@ -183,8 +186,8 @@ export class PostgresServer implements Server {
       this.#log.warn(
         events.postgresWarning,
         { error: describeError(error) },
-        'the first checkpoint of the new primary failed. Members that need a rewind wait for a checkpoint. Run CHECKPOINT ' +
-          `in the PostgreSQL of ${this.#options.member}`,
+        'the first checkpoint of the new primary failed. pg_rewind cannot repair other members until a checkpoint succeeds. Run CHECKPOINT ' +
+          `on ${this.#options.member}`,
       );
     }
   }
@@ -205,11 +208,11 @@ async function systemIdentifierOf(dataDirectory: string): Promise<string | undef
     const control = await ifExists(open(join(dataDirectory, 'global', 'pg_control')));
     if (control !== undefined) return await systemIdentifierIn(control);
     const entries = (await ifExists(readdir(dataDirectory))) ?? [];
-    // A new file system has this folder.
+    // Ignore lost+found, which exists even on a freshly formatted file system.
     if (entries.every((name) => name === 'lost+found')) return undefined;
   } catch (cause) {
     const problem =
-      `pgcm cannot read the data in ${dataDirectory}. If this is the data of this member, give it to the user of pgcm: ` +
+      `pgcm cannot read the data in ${dataDirectory}. If this is the data of this member, fix its owner and permissions: ` +
       `chown -R ${userInfo().username} ${dataDirectory}; chmod 0700 ${dataDirectory}`;
     throw new PgcmError('refused', problem, { cause });
   }

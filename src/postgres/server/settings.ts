@@ -21,7 +21,7 @@ export function followSettings(options: ServerOptions, from: Upstream | undefine
 
 /**
  * With other values of these settings, commits could be lost, a rewind could fail, or a standby could refuse
- * connections. So pgcm overrides the values of the user.
+ * connections. So pgcm overrides whatever the user has configured.
  */
 const SAFE: Settings = {
   fsync: 'on',
@@ -50,7 +50,7 @@ export async function makeStandby(
     recovery_target_timeline: 'latest',
     ...SAFE,
   });
-  // This call also syncs the folder, so the removed files do not come back after a power failure.
+  // This call also fsyncs the directory, so the files removed above do not come back after a power failure.
   await replaceDurably(join(data, 'standby.signal'), '');
 }
 
@@ -65,8 +65,8 @@ export async function writeSettings(data: string, settings: Settings): Promise<v
 }
 
 /**
- * During a promotion, pgcm disables restore_command with this prefix (see restore-command.ts). No character in this
- * text has to be quoted.
+ * During a promotion, pgcm disables restore_command with this prefix (see restore-command.ts). The prefix contains no
+ * characters that need escaping.
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 

@@ -9,9 +9,9 @@ import type { ServerOptions } from './options.js';
 import { askMember } from './primary-wal.js';
 
 /**
- * Makes sure that this member has a replication slot for every other member. On the primary, the standbys use these
- * slots. On a standby, the slots keep the WAL that the other members may need after a promotion of this standby.
- * max_slot_wal_keep_size limits how much WAL is kept for a member that does not come back.
+ * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
+ * standbys stream from these slots. If it is a standby, the slots retain the WAL that the others may need if it is
+ * promoted. max_slot_wal_keep_size limits how much WAL is kept for a member that does not come back.
  * @param primary undefined if this member is the primary
  */
 export async function keepSlots(
@@ -51,7 +51,7 @@ async function createMissing(connection: Connection, slots: readonly string[]): 
 }
 
 /**
- * Drops the slots that pgcm has created for members that no longer exist. The slots of other programs stay.
+ * Drops the slots that pgcm has created for members that no longer exist. Leaves other programs' slots alone.
  * @returns the slots that could not be dropped, because they are still in use
  */
 async function drop(connection: Connection, former: readonly string[]): Promise<readonly string[]> {
@@ -74,9 +74,9 @@ async function advance(
   slotOfPrimary: string,
   positions: Readonly<Record<string, string>>,
 ): Promise<void> {
-  // This standby also has a slot for the primary. Its position cannot be copied, because the primary has no slot for
-  // itself. After a failover, the old primary may need a rewind, which begins at a checkpoint that both members have.
-  // So this slot keeps the WAL since the last checkpoint.
+  // This standby also has a slot for the primary. The primary has no slot for itself, so there is no position to copy.
+  // After a failover, the old primary may need a rewind, which begins at a checkpoint that both members have. So this
+  // slot keeps the WAL since the last checkpoint.
   await connection.query(
     `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,

@@ -38,8 +38,8 @@ export async function start(
   signal: AbortSignal,
 ): Promise<void> {
   const { dataDirectory } = options;
-  // Children of an earlier postmaster could still acknowledge commits. A pg_rewind from an earlier pgcm process could
-  // still change the data.
+  // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
+  // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
   await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
@@ -92,14 +92,14 @@ async function prepareWal(options: ServerOptions, log: Log, signal: AbortSignal)
     log.warn(
       events.postgresWarning,
       { error: describeError(error) },
-      'pgcm could not archive some WAL files that this member wrote as the primary. PostgreSQL can now delete these files. ' +
-        'Then the archive has a gap, so make a new base backup',
+      'pgcm could not archive some WAL files that this member wrote as the primary. PostgreSQL may now delete them, ' +
+        'which would leave a gap in the archive. Take a new base backup',
     );
   }
 }
 
 /**
- * Starts the postmaster in its own process session, so that PostgreSQL keeps running when pgcm ends.
+ * Starts the postmaster detached (setsid), so that PostgreSQL keeps running when pgcm exits.
  * @returns the process ID of the postmaster
  */
 async function launch(options: ServerOptions): Promise<number> {
@@ -112,10 +112,11 @@ async function launch(options: ServerOptions): Promise<number> {
       cwd: '/',
       env: {
         ...env,
-        // With this variable, `stop()` can find the process even before PostgreSQL has changed to its data directory.
+        // `stop()` finds PostgreSQL by its working directory. Until PostgreSQL has called chdir(), this variable
+        // identifies it instead.
         [USED_DATA]: options.dataDirectory,
-        // PostgreSQL must not inherit this socket. It would report its own shutdown to systemd as the shutdown of
-        // pgcm's service, and systemd would kill pgcm 90 s later.
+        // If PostgreSQL inherited this socket, it would notify systemd when it shuts down. systemd would conclude that
+        // pgcm's service is stopping, and kill pgcm 90 s later.
         NOTIFY_SOCKET: undefined,
       },
     });
@@ -130,7 +131,7 @@ async function launch(options: ServerOptions): Promise<number> {
   }
 }
 
-/** Waits until PostgreSQL accepts connections, for some seconds at most. PostgreSQL may have to replay WAL first. */
+/** Waits up to STARTUP_LIMIT for PostgreSQL to accept connections. PostgreSQL may have to replay WAL first. */
 export async function untilReady(
   options: ServerOptions,
   postmaster: DataProcess,

@@ -4,7 +4,7 @@ import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { ServerOptions } from './options.js';
 
-/** How much is read at the end of a log file, in bytes. This is enough for the last messages of PostgreSQL. */
+/** How many bytes to read from the end of a log file. This is enough for the last messages of PostgreSQL. */
 const TAIL = 64 * 1024;
 
 /**
@@ -29,14 +29,14 @@ export class StartupLog {
   }
 
   /**
-   * Whether another program already uses the port on one of the addresses of PostgreSQL. In this case, PostgreSQL
-   * starts, but does not listen on this address.
+   * Whether the port is already in use on one of the listen_addresses. PostgreSQL still starts if it can bind another
+   * address.
    */
   async lacksAddress(): Promise<boolean> {
     return IN_USE.test(await this.#text());
   }
 
-  /** Why PostgreSQL has ended. */
+  /** Returns an error that explains why PostgreSQL exited. */
   async failure(): Promise<PgcmError> {
     const { member, dataDirectory, logFile, local } = this.#options;
     const text = await this.#text();
@@ -71,7 +71,7 @@ async function logFiles({ dataDirectory, logFile }: ServerOptions): Promise<read
 
 const IN_USE = /could not bind .*: Address already in use/;
 
-/** What an administrator has to do if PostgreSQL ended with one of these messages. */
+/** What an administrator has to do if PostgreSQL exited with one of these messages. */
 const REMEDIES: readonly {
   readonly pattern: RegExp;
   readonly remedy: (data: string, socketDir: string) => string;

@@ -9,14 +9,14 @@ import type { DataProcess } from './processes.js';
 type Place = Pick<ServerOptions, 'stateDirectory'>;
 
 /**
- * Why PostgreSQL must not run on the data. `create`, `rewind`, `copy`: this operation was interrupted, and has left
- * useless data. `refused rewind`: pg_rewind cannot repair the data. The data is unchanged, so an administrator can
- * still look for lost changes there.
+ * Why PostgreSQL must not be started on the data directory. `create`, `rewind` and `copy` each name an operation that
+ * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair it. In that case
+ * the directory is untouched, so an administrator can still search it for lost transactions.
  */
 export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'refused rewind';
 
 /**
- * Marks the data as useless until `markFinished` is called. Call this function before an operation changes the data
+ * Marks the data as unusable until `markFinished` is called. Call this function before an operation changes the data
  * directory.
  */
 export async function markUnfinished(options: Place, what: UnfinishedWork): Promise<void> {
@@ -33,7 +33,7 @@ export async function unfinishedWork(options: Place): Promise<UnfinishedWork | u
   return (await read(options, 'unfinished')) as UnfinishedWork | undefined;
 }
 
-/** Remembers that this data comes from `create()`, and that PostgreSQL has never run on it. */
+/** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
 export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'new', systemIdentifier);
 }
@@ -57,16 +57,16 @@ export async function isRemembered(options: Place, postmaster: DataProcess): Pro
 }
 
 /**
- * Remembers, outside of the data directory, that this member has data. If the data disk is later not mounted, pgcm then
- * does not mistake this member for a new, empty one.
+ * Remembers, outside of the data directory, that this member has data. This keeps pgcm from mistaking it for a new,
+ * empty member if its data disk ever fails to mount.
  */
 export async function rememberData(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'data', systemIdentifier);
 }
 
 /**
- * For an empty data directory: returns the system identifier of the data that was there before, and advice for the
- * administrator. Returns undefined if this member never had data.
+ * Call this when the data directory is empty. Returns the system identifier of the data that was there before, and
+ * advice for the administrator. Returns undefined if this member never had data.
  */
 export async function lostData({
   stateDirectory,
@@ -81,8 +81,8 @@ export async function lostData({
 }
 
 /**
- * After a reboot, another process can have the same PID and the same start time, because this time is counted from the
- * boot. So the identity also contains the ID of the boot.
+ * Identifies a process by its PID, its start time and the kernel's boot ID. Start times are relative to boot, so
+ * without the boot ID a different process could match after a reboot.
  */
 async function identityOf({ pid, started }: DataProcess): Promise<string> {
   const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8');

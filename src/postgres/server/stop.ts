@@ -14,10 +14,10 @@ import {
   type DataProcess,
 } from './processes.js';
 
-/** PostgreSQL ends within some milliseconds after SIGQUIT, unless one of its processes hangs. */
+/** PostgreSQL exits within a few milliseconds of SIGQUIT, unless one of its processes hangs. */
 const IMMEDIATE_LIMIT: Milliseconds = 500;
 
-/** A fast stop writes a checkpoint. If PostgreSQL has not ended after this time, pgcm stops it without a checkpoint. */
+/** If a fast shutdown takes longer than this, pgcm falls back to an immediate shutdown, which skips the checkpoint. */
 const FAST_LIMIT: Milliseconds = 60_000;
 
 const LOOK_AGAIN: Milliseconds = 1;
@@ -56,13 +56,13 @@ async function untilGone(
   }
 }
 
-/** If a walsender sends nothing for this long after the shutdown checkpoint, pgcm ends this walsender. */
+/** If a walsender sends nothing for this long after the shutdown checkpoint, pgcm terminates it. */
 const SILENCE: Milliseconds = 500;
 
 /**
- * In a fast stop, PostgreSQL writes the shutdown checkpoint, and then waits until all connected standbys have received
- * all WAL. If a standby does not answer, PostgreSQL waits until wal_sender_timeout has passed. So this class ends the
- * walsenders that make no progress after the checkpoint.
+ * In a fast shutdown, PostgreSQL writes the shutdown checkpoint, and then waits until all connected standbys have
+ * received all WAL. If a standby does not answer, PostgreSQL waits until wal_sender_timeout has passed. To avoid that
+ * wait, this class terminates the walsenders that make no progress after the checkpoint.
  */
 class StaleSenders {
   readonly #options: ServerOptions;
@@ -86,7 +86,7 @@ class StaleSenders {
 }
 
 /**
- * The process IDs and the titles of all walsenders. Each title contains the position up to which the walsender has
+ * Returns the process title of each walsender, by PID. Each title contains the position up to which the walsender has
  * sent WAL.
  */
 async function sendersOf(dataDirectory: string): Promise<ReadonlyMap<number, string>> {

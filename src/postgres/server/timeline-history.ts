@@ -18,7 +18,7 @@ import {
 } from '../client/connection.js';
 import { parsePosition } from '../../domain/wal-position.js';
 
-/** The timeline that a primary writes, and the earlier timelines that led to it. The oldest timeline comes first. */
+/** A primary's current timeline and its ancestors. `history` is sorted oldest first. */
 export interface PrimaryHistory {
   readonly systemIdentifier: string;
   readonly timeline: number;
@@ -39,7 +39,8 @@ const FUNCTION = 'pgcm.timeline_history()';
  * pgcm.timeline_history(), so its role needs no general privilege to read files. If that SQL function is not available,
  * pgcm calls pg_read_file, which only some roles may use.
  *
- * @throws PgcmError `refused` if the role of pgcm may not read the history, or if this server is not a primary.
+ * @throws PgcmError `refused` if pgcm's database role lacks the privilege to read the history, or if this server is not
+ * a primary.
  *   `unavailable` if the server does not answer.
  */
 export async function readPrimaryHistory(
@@ -130,8 +131,8 @@ export function walFileName(timeline: number, position: bigint, segmentSize: big
 }
 
 /**
- * Parses NNNNNNNN.history. Each line has an earlier timeline, the WAL position where that timeline ended, and the
- * reason as text.
+ * Parses NNNNNNNN.history. Each line has an ancestor timeline, the LSN where it ended, and the reason for the timeline
+ * switch.
  * @throws PgcmError `invalid-answer`
  */
 export function parseTimelineHistory(

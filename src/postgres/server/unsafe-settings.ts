@@ -19,9 +19,9 @@ const QUERY = `
   ORDER BY found`;
 
 /**
- * What an administrator should correct on this running primary. If synchronous_commit is weaker than `on`, acknowledged
- * commits can be lost. Some old minor releases can lose commits, too. Without max_slot_wal_keep_size, the WAL that is
- * kept for a stopped member fills the disks of the other members.
+ * Lists the problems that an administrator should fix on the running primary. If synchronous_commit is weaker than
+ * `on`, acknowledged commits can be lost. Some old minor releases can lose commits, too. Without
+ * max_slot_wal_keep_size, the WAL that is kept for a stopped member fills the disks of the other members.
  */
 export async function unsafeSettings(
   { local }: Pick<ServerOptions, 'local'>,

@@ -44,12 +44,12 @@ export interface ReadRecord {
   readonly record: Entitlement;
   /**
    * The revision that the record had in etcd when pgcm read it. pgcm reads the record before it changes
-   * synchronous_standby_names. Later, pgcm can write the record only if it still has this revision.
+   * synchronous_standby_names. The later write succeeds only if the revision is unchanged (compare-and-swap).
    */
   readonly revision: Revision;
 }
 
-/** After an error, pgcm cancels the test commits that still wait. This is the time limit for the cancellation. */
+/** The timeout for cancelling pgcm's own test transactions if they are still waiting for a standby after an error. */
 const RELEASE_TIMEOUT: Milliseconds = 1_000;
 
 /**
@@ -83,7 +83,7 @@ export class EntitlementUpdater {
       log.recovered();
       return ended;
     }
-    // Read the record from etcd again. Before this process got the lock, another process may have changed the record.
+    // Read the record from etcd again. Another process may have changed it before this one got the advisory lock.
     const read = await this.#read(signal);
     const seen = await this.#session.look(signal);
     const plan = this.#plan(read, seen);
@@ -103,8 +103,8 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be set. The caller runs `turn()` again immediately, which repairs the setting. pgcm tries
-      // to add the new standbys again only after a delay.
+      // The barrier may still be set. The caller runs `turn()` again immediately, which repairs the setting. pgcm backs
+      // off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
       log.problem(error);
@@ -166,7 +166,7 @@ export class EntitlementUpdater {
     return reading;
   }
 
-  /** Ends the walsenders whose standbys do not answer, so that commits stop waiting for them. */
+  /** Terminates the walsenders whose standbys do not answer, so that commits stop waiting for them. */
   async #endSilent(look: ReplicationLook, signal: AbortSignal): Promise<boolean> {
     let ended = false;
     for (const [walsender, silence] of this.#silence.update(look, monotonic())) {
@@ -180,8 +180,8 @@ export class EntitlementUpdater {
 
   /**
    * Removes standbys, or completes a change that was interrupted. Always writes the record first, even if its list of
-   * members stays the same. The new etcd revision makes any delayed earlier write fail. Such a write could otherwise
-   * add a removed standby again.
+   * members stays the same. This bumps the etcd revision, so any earlier write that is still in flight will fail. Such
+   * a write could otherwise put a removed standby back.
    */
   async #shrink(read: ReadRecord, { standbys }: Plan, signal: AbortSignal): Promise<void> {
     await this.#write(read, this.#kept(read, standbys), signal);
@@ -255,13 +255,13 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Cancels the commits of the test rows that still wait. Otherwise the backends of these commits would wait forever,
-   * because a backend that waits for a standby does not notice that its client is gone.
+   * Cancels the test rows that are still waiting in COMMIT. Otherwise their backends would wait forever, because a
+   * backend that waits for a standby does not notice that its client is gone.
    */
   async #release(rows: readonly TestRow[]): Promise<void> {
     const waiting = rows.filter((row) => !row.acknowledged).map(({ pid }) => pid);
     if (waiting.length === 0 || this.#session.ended) return;
-    // Ignore an error here, because the caller reports the error that came first.
+    // Ignore an error here, because the caller reports the original error.
     await this.#session.cancel(waiting, AbortSignal.timeout(RELEASE_TIMEOUT)).catch(() => undefined);
   }
 

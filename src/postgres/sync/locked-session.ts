@@ -21,7 +21,7 @@ import {
 import { readReplicationLook } from './replication-look.js';
 
 /**
- * The number of an advisory lock in the database postgres. Only the session that has this lock may change
+ * The key of an advisory lock in the `postgres` database. Only the session that holds this lock may change
  * synchronous_standby_names. pgcm's resource agent uses this lock, too.
  */
 export const NAMES_LOCK = 1_885_823_853;
@@ -209,7 +209,7 @@ export class LockedSession implements ReplicationSession {
   }
 }
 
-/** Class 57P of SQLSTATE: the server stops, or this backend was terminated. */
+/** An SQLSTATE that starts with 57P means that the server is shutting down, or that this backend was terminated. */
 function isShutdown(error: unknown): boolean {
   return (
     sqlState(error)?.startsWith('57P') ??

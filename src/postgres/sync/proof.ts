@@ -7,20 +7,21 @@ import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 
 /**
- * How long it may take until a new value of synchronous_standby_names makes commits wait. Commits begin to wait when
- * the checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new value only
- * afterwards. Until then, commits are still acknowledged, so this limit can be long.
+ * The timeout for a new value of synchronous_standby_names to start blocking commits. Commits begin to wait when the
+ * checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new value only
+ * afterwards. Until then, commits are still acknowledged, so a long timeout does not hurt clients.
  */
 const NOT_WAITING_YET: Milliseconds = 60_000;
 const NEXT_ROW: Milliseconds = 25;
 
-/** The time limit while commits wait. This limit is short, because clients notice the wait. */
+/** The timeout for steps that run while commits are blocked. It is short, because clients notice the wait. */
 const WAITING: Milliseconds = 1_500;
 const LOOK_AGAIN: Milliseconds = 2;
 
 /**
- * Whether every synchronous walsender has loaded the barrier, and belongs to one of these standbys. The barrier is a
- * value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts).
+ * Whether every synchronous walsender has loaded the barrier, and belongs to one of `standbys`. The barrier is a value
+ * of synchronous_standby_names that names the standbys but can never be satisfied, so all commits wait (see
+ * synchronous-names.ts).
  */
 export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet<string>): boolean {
   return walsenders.every(({ place, name }) => place === 0 || (followsBarrier(place) && standbys.has(name)));
@@ -41,7 +42,7 @@ export function isBarrierInUse({ walsenders }: ReplicationLook): boolean {
   return walsenders.every(({ place }) => place === 0 || followsBarrier(place));
 }
 
-/** Waits until every synchronous walsender has loaded the barrier that contains these standbys. */
+/** Waits until every synchronous walsender has loaded the barrier and belongs to one of `standbys`. */
 export async function settle(
   session: ReplicationSession,
   standbys: ReadonlySet<string>,
@@ -53,9 +54,9 @@ export async function settle(
 }
 
 /**
- * Releases the waiting commits. Call this after a list of names has replaced the barrier. A walsender releases commits
- * only when its standby replies, and an idle standby replies only every wal_receiver_status_interval. So this function
- * waits until the walsenders have loaded the list, and then writes a WAL record to force a reply.
+ * Releases the waiting commits. Call this after a normal list of standbys has replaced the barrier. A walsender
+ * releases commits only when its standby replies, and an idle standby replies only every wal_receiver_status_interval.
+ * So this function waits until the walsenders have loaded the list, and then writes a WAL record to force a reply.
  */
 export async function goOn(
   session: ReplicationSession,
@@ -140,14 +141,14 @@ async function untilItWaits(
   throw new PgcmError(
     'timed-out',
     row.acknowledged
-      ? `${formatDuration(NOT_WAITING_YET)} after pgcm has changed synchronous_standby_names, commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
-      : `a test transaction has not ended within ${formatDuration(WAITING)}, but PostgreSQL does not show that it waits for a standby`,
+      ? `${formatDuration(NOT_WAITING_YET)} after pgcm changed synchronous_standby_names, commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
+      : `a test transaction has not ended within ${formatDuration(WAITING)}, but PostgreSQL does not report it as waiting for a standby`,
   );
 }
 
 /**
- * Waits until the standbys have flushed everything that this primary has flushed now. Counts only WAL that this primary
- * has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged).
+ * Waits until the standbys have flushed everything that this primary has flushed so far. Counts only WAL that this
+ * primary has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

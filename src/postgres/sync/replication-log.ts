@@ -5,7 +5,10 @@ import type { Log } from '../../domain/log.js';
 import type { Walsender } from '../../domain/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
 
-/** Logs what the replication manager does: every change, and each problem once. */
+/**
+ * Logs how the primary manages its list of promotable standbys. Every change is logged, but a recurring error is logged
+ * only once.
+ */
 export class ReplicationLog {
   readonly #log: Log;
   #problem = '';
@@ -52,7 +55,7 @@ export class ReplicationLog {
     this.#log.warn(
       events.walsenderEnded,
       { standby: name, pid, silent_ms: Math.round(silence) },
-      'this standby does not answer: pgcm has ended its connection, so that commits can stop waiting for it',
+      'this standby does not answer: pgcm has terminated its walsender, so that commits can stop waiting for it',
     );
   }
 

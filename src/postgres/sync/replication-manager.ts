@@ -20,19 +20,21 @@ import { Standbys } from './standbys.js';
 export interface ReplicationManagerOptions {
   readonly store: EntitlementStore;
   /**
-   * A record in etcd says who may be promoted. This function returns the newest version of that record that this node
-   * has seen, or undefined if it has seen none.
+   * Returns the newest entitlement record that this node has seen, if any.
    */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
-  /** The timeline that this node's PostgreSQL writes. Undefined: this PostgreSQL is not a primary. */
+  /**
+   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. `now()` requests a
+   * refresh.
+   */
   readonly role: { readonly timeline: number | undefined; now(): void };
   readonly localName: (signal: AbortSignal) => Promise<string>;
-  /** The address of a member. Undefined: the address is not known. */
+  /** Returns the address of a member, if known. */
   readonly addressOf: (member: string) => Address | undefined;
-  /** sync-standbys */
+  /** The value of the option `sync-standbys`. */
   readonly wanted: number;
-  /** sync-mode */
+  /** Whether the option `sync-mode` is `strict`. */
   readonly strict: boolean;
   readonly log: Log;
   readonly onTurn?: () => void;
@@ -42,7 +44,7 @@ export interface ReplicationManagerOptions {
 
 /** The time between two checks of the walsenders. */
 const INTERVAL: Milliseconds = 120;
-/** How often to check whether this node is the primary. This check costs nothing. */
+/** How often to check whether this node is the primary. The check only reads cached values. */
 const WAITING_FOR_ROLE: Milliseconds = 50;
 const IDLE: Milliseconds = 1_000;
 /** The delay before pgcm reconnects after PostgreSQL has closed the session. PostgreSQL may be shutting down. */
@@ -52,9 +54,9 @@ const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 type Own = EntitlementReading & { readonly kind: 'record' };
 
 /**
- * A record in etcd names the primary, and the members that may be promoted. The replication manager runs on every node,
- * but acts only on that primary. When a standby connects or disconnects, the replication manager updates this record
- * and synchronous_standby_names. If there is no record, the replication manager does nothing.
+ * The entitlement record in etcd names the primary and the members that may be promoted. The replication manager runs
+ * on every node, but acts only on that primary. When a standby connects or disconnects, the replication manager updates
+ * this record and synchronous_standby_names. If there is no record, the replication manager does nothing.
  */
 export class ReplicationManager implements Service {
   readonly name = 'replication-manager';
@@ -63,7 +65,7 @@ export class ReplicationManager implements Service {
   readonly #known = new Latest<EntitlementReading | undefined>(undefined);
   #standbys: Standbys | undefined;
   #self = '';
-  /** The timeline for which the record confirms this node as the primary. Undefined: there is no such timeline. */
+  /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
   #manages = false;
   /** The latest promotion that a member has announced in the record, and when this manager first saw it. */
@@ -74,7 +76,7 @@ export class ReplicationManager implements Service {
     this.#log = new ReplicationLog(options.log);
   }
 
-  /** The record in etcd that says who may be promoted. Undefined: the record was not read yet. */
+  /** The entitlement record, or undefined until it has been read from etcd. */
   get known(): EntitlementReading | undefined {
     return this.#known.value;
   }
@@ -87,7 +89,7 @@ export class ReplicationManager implements Service {
   /**
    * Whether the record in etcd names this node as the primary, with the current timeline of its PostgreSQL. False while
    * any member is being promoted.
-   * @param system the system identifier of this node's PostgreSQL. Undefined: not known
+   * @param system the system identifier of this node's PostgreSQL, if known
    */
   confirms(system: string | undefined): boolean {
     const own = this.#confirmed()?.record;
@@ -95,7 +97,7 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether the record says that this node is being promoted to the timeline that its PostgreSQL writes.
+   * Whether the record says that this node is being promoted, and the local PostgreSQL is already on the new timeline.
    * @param system as for `confirms`
    */
   claims(system: string | undefined): boolean {
@@ -126,7 +128,7 @@ export class ReplicationManager implements Service {
     if (reading.kind !== 'missing' && reading.revision < (value?.revision ?? 0n)) return;
     this.#known.set(reading);
     this.#checkConfirmed();
-    // The record has just changed. The known role of this PostgreSQL may be outdated, so check it now.
+    // The record names this node as the primary, but the cached local timeline does not match. Refresh the cache.
     if (this.#own() !== undefined && this.#own()?.record.timeline !== this.#options.role.timeline) {
       this.#options.role.now();
     }
@@ -205,8 +207,8 @@ export class ReplicationManager implements Service {
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',
       );
     } catch (error) {
-      // If PostgreSQL has ended the session, this is no error: it happens in every switchover. The next check of the
-      // local PostgreSQL shows whether this node is still the primary.
+      // It is normal for PostgreSQL to close the session: that happens in every switchover. The next check of the local
+      // PostgreSQL shows whether this node is still the primary.
       if (!session.ended || !this.#manages) throw error;
       this.#manages = false;
       this.#log.leaves(describeError(error));
@@ -218,8 +220,8 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether another member is being promoted. That member's next write to etcd requires an unchanged record, so this
-   * manager must not write now.
+   * Whether another member is being promoted. If this manager changed the record now, that member's compare-and-swap in
+   * etcd would fail.
    */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
@@ -230,7 +232,7 @@ export class ReplicationManager implements Service {
   }
 
   #updater(session: ReplicationSession): EntitlementUpdater {
-    // Keep this object for later sessions, because it remembers which standbys could not be added.
+    // Reuse `#standbys` across sessions, because it remembers which standbys could not be added to the record.
     this.#standbys ??= new Standbys(this.#self, this.#options.addressOf, (name, why) =>
       this.#log.refused(name, why),
     );

@@ -14,7 +14,7 @@ import {
 import { LockedSession } from './locked-session.js';
 import { readReplicationLook } from './replication-look.js';
 
-/** The replication of this node's PostgreSQL: its walsenders, and synchronous_standby_names. */
+/** Monitors the walsenders of the local PostgreSQL server, and manages its synchronous_standby_names. */
 export class PostgresReplication implements ReplicationControl {
   readonly #options: PostgresOptions;
   readonly #spare: SpareConnection;
@@ -45,8 +45,8 @@ export class PostgresReplication implements ReplicationControl {
 }
 
 /**
- * Writes a WAL record that every standby receives, but that changes nothing there. The record gives the transaction an
- * id. Without an id, the commit would not wait for standbys.
+ * Writes a WAL record that every standby receives, but that changes nothing there. Writing the record assigns a
+ * transaction ID. A commit waits for standbys only if its transaction has an ID.
  */
 const WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
 
@@ -80,7 +80,8 @@ class CommittedRow implements TestRow {
   async commit(signal: AbortSignal): Promise<void> {
     await this.#connection.withTimeout(signal, () => this.#connection.query(WRITE));
     this.#acknowledged = false;
-    // An error also ends the wait. If the connection never answers, the caller closes it.
+    // A failed COMMIT also counts as acknowledged, because it is no longer waiting for standbys. If the server never
+    // answers, the caller closes the connection.
     const onAnswer = (): void => void (this.#acknowledged = true);
     this.#connection.query('COMMIT').then(onAnswer, onAnswer);
   }

@@ -8,10 +8,10 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { makeFolder, replaceDurably } from '../server/files.js';
 
 /**
- * The record in etcd says who may be promoted. Each node remembers the newest version of this record that it has seen,
- * in the file `highest`. This reveals when etcd was restored from an old backup. The file has one line: SYSTEM TIMELINE
- * COUNTER. `seenRecord` returns a function that reads this file. The function returns undefined if the file is missing
- * or empty.
+ * The entitlement record in etcd lists the members that may be promoted. Each member stores the highest version it has
+ * seen in the file `highest`. If etcd later returns a lower version, pgcm knows that etcd was restored from a backup.
+ * The file has one line: the system identifier, the timeline and the record's counter. `seenRecord` returns a function
+ * that reads this file. The function returns undefined if the file is missing or empty.
  * @throws PgcmError `unavailable`, `invalid-answer`
  */
 export function seenRecord(
@@ -22,7 +22,7 @@ export function seenRecord(
   return (signal) => read(file, within, signal);
 }
 
-/** Stores the newest record that this member has seen. See `seenRecord`. */
+/** Stores the version of the newest entitlement record that this member has seen. See `seenRecord`. */
 export async function storeSeenRecord(
   stateDirectory: string,
   { system, timeline, counter }: SeenRecord,

@@ -5,7 +5,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay } from '../../util/retry.js';
 
-/** A standby that is connected but does not stream may still be catching up. After this time, it counts as gone. */
+/** How long a connected standby may take to catch up and start streaming before it counts as gone. */
 const CATCHES_UP_WITHIN: Milliseconds = 1_000;
 
 /**
@@ -14,7 +14,7 @@ const CATCHES_UP_WITHIN: Milliseconds = 1_000;
  */
 const MOST_LAG = 16n * 1_024n ** 2n;
 
-/** The delay before pgcm tries again to add a standby. There is a delay because each attempt makes commits wait. */
+/** The backoff between attempts to make a standby synchronous. It is needed because each attempt stalls commits. */
 const AGAIN = { min: 1_000, max: 30_000 } satisfies Record<string, Milliseconds>;
 
 interface Failures {
@@ -32,7 +32,7 @@ export class Standbys {
   readonly #failures = new Map<string, Failures>();
   readonly #refused = new LogOnce();
 
-  /** @param onRefused called if a streaming standby cannot be added, once for each reason */
+  /** @param onRefused called if a streaming standby is rejected as a candidate, once per standby and reason */
   constructor(
     self: string,
     addressOf: (member: string) => Address | undefined,
@@ -71,7 +71,7 @@ export class Standbys {
     return (expected === undefined || isSameHost(address, expected)) && slot === slotOf(name);
   }
 
-  /** The standbys that could be added. The standby with the least lag comes first. */
+  /** The standbys that could become promotion candidates, sorted by lag (smallest first). */
   candidates(look: ReplicationLook, now: Milliseconds): readonly string[] {
     const streaming = look.walsenders.filter(({ state }) => state === 'streaming');
     const fit = streaming.filter((walsender) => this.#isFit(walsender, look, now));
@@ -93,8 +93,8 @@ export class Standbys {
   }
 
   /**
-   * Why this standby cannot be added. Its application_name alone proves nothing, because a copy of another member's
-   * data directory would connect with that member's name.
+   * Why this standby cannot become a promotion candidate. Its application_name alone proves nothing, because a copy of
+   * another member's data directory would connect with that member's name.
    */
   #whyUnfit(walsender: Walsender, { walsenders }: ReplicationLook): string | undefined {
     const { name, address, slot } = walsender;
@@ -112,8 +112,8 @@ export class Standbys {
   }
 
   /**
-   * Call this when a standby could not be added. pgcm tries again after a delay, or as soon as the standby has
-   * connected again.
+   * Records a failed attempt to make a standby synchronous. pgcm retries after a delay, or as soon as the standby
+   * reconnects.
    */
   failed(name: string, look: ReplicationLook, now: Milliseconds): void {
     const walsender = look.walsenders.find((one) => one.name === name)?.pid ?? 0;

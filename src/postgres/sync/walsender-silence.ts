@@ -6,12 +6,14 @@ import type { Milliseconds } from '../../domain/time.js';
  * frozen or cut off.
  */
 const SILENT: Milliseconds = 2_000;
-/** SILENT applies only after the standby has been behind the primary for this long. An idle standby replies rarely. */
+/**
+ * WAL must have gone unacknowledged for this long before the SILENT timeout applies. This avoids false alarms for an
+ * idle standby, which rarely replies.
+ */
 const OUTSTANDING: Milliseconds = 1_500;
 
 /**
- * If more time than this passes between two checks, the measurement begins again, because this process itself may have
- * hung.
+ * If two calls of `update` are further apart than this, pgcm itself may have hung, so all timers are reset.
  */
 const CONTINUOUS: Milliseconds = 500;
 
@@ -22,11 +24,11 @@ interface Seen {
    * the standby.
    */
   readonly repliedAt: Milliseconds;
-  /** Since when the standby lacks WAL. Undefined: the standby has all WAL. */
+  /** When the standby fell behind the primary, or undefined if it is caught up. */
   readonly lackingSince: Milliseconds | undefined;
   /**
-   * Whether `update` has already returned this walsender. The walsender may still exist, because it needs a moment to
-   * end.
+   * Whether `update` has already returned this walsender. The caller then terminates the walsender, but it can take a
+   * moment to exit.
    */
   readonly isReported: boolean;
 }

@@ -20,18 +20,21 @@ export interface OutputUpdaterOptions {
   readonly views: Pick<RouteViews, 'of'>;
   readonly log: Log;
   /**
-   * The delay after a failure: by default 1 s, doubling up to 1 min. The delay is this long because each attempt runs
-   * commands that the administrator has configured.
+   * The delay after a failure: by default 1 s, doubling up to 1 min. Retries are this far apart because each one runs
+   * external commands (the configured `check` and `reload`).
    */
   readonly backoff?: Backoff;
-  /** How often pgcm checks whether a change of the standbys also changes the output; by default every 3 s. */
+  /**
+   * How often pgcm checks whether the generated file needs an update because the standbys have changed; by default
+   * every 3 s.
+   */
   readonly lookInterval?: Milliseconds;
 }
 
 export interface OutputState {
   readonly name: string;
   readonly revision: bigint | undefined;
-  /** Empty after a success. */
+  /** Why the last update failed, or an empty string if it succeeded. */
   readonly error: string;
 }
 
@@ -40,13 +43,14 @@ const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
  * When the primary changes, pgcm updates PgBouncer first, because clients are waiting for it. The config files of other
- * programs (outputs) are delayed by at most this time, so that their reload commands do not slow PgBouncer down.
+ * programs (outputs) come second, so that their reload commands do not slow PgBouncer down. This is the longest time
+ * that an output waits for PgBouncer.
  */
 const PGBOUNCER_HEAD_START: Milliseconds = 300;
 
 /**
- * Writes each new route (address of the primary) to one output: the config file of another program. This also works
- * while a PgBouncer or another output has an error.
+ * Writes each new route (address of the primary) to one output: the config file of another program. An error in a
+ * PgBouncer or in another output does not block this update.
  */
 export class OutputUpdater implements Service {
   readonly name: string;

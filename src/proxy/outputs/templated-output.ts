@@ -11,18 +11,21 @@ import { TemplateFile } from '../../templates/template-file.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { exec, execOk } from '../../util/exec.js';
 
-/** In the commands `check` and `reload`, pgcm replaces this text with the path of the file. */
+/** Stands for the path of the generated config file in the user's `check` and `reload` commands. */
 export const FILE_PLACEHOLDER = '{file}';
 
-/** The config file of another program, created from a template. After a change, a command reloads that program. */
+/**
+ * An "output" is a config file that pgcm generates from a template for another program, such as HAProxy. When the file
+ * changes, pgcm runs a command to reload that program.
+ */
 export class TemplatedOutput implements Output {
   readonly name: string;
   readonly #options: OutputSettings;
-  /** This file exists while the program still has to be reloaded. It survives a restart of pgcm. */
+  /** The path of a marker file that exists while a reload is pending, so that pgcm remembers this after a restart. */
   readonly #marker: string;
   #template: TemplateFile | undefined;
   #owner: Attributes | undefined;
-  /** The content of the file after the last successful update. Undefined: pgcm does not know what the file contains. */
+  /** What the last successful update put in the config file, or undefined if the current content is unknown. */
   #applied: string | undefined;
 
   constructor(options: OutputSettings) {
@@ -72,7 +75,7 @@ export class TemplatedOutput implements Output {
     } catch (cause) {
       if (!hasCode(cause, 'unavailable')) throw cause;
       const why = describeError(cause).replaceAll(temporary, file);
-      // Leave out `cause`, which repeats this text with the name of the temporary file.
+      // Do not attach `cause`: the user would see the same error twice, once with the name of the temporary file.
       throw new PgcmError(
         'refused',
         `checking the new version of ${file} failed: ${why}; the old file stays in place`,
@@ -101,7 +104,7 @@ async function runCommand(
 }
 
 /**
- * The numeric ids of `USER` or `USER:GROUP`. Without a group, the file keeps its group.
+ * Resolves `USER` or `USER:GROUP` to numeric ids. If `GROUP` is omitted, the config file keeps its current group.
  * @throws PgcmError `unavailable` if there is no such user or group
  */
 async function findOwner(text: string, timeout: Milliseconds, signal: AbortSignal): Promise<Attributes> {
@@ -113,7 +116,7 @@ async function findOwner(text: string, timeout: Milliseconds, signal: AbortSigna
   };
 }
 
-/** getent asks every source of users that the machine has, not only /etc/passwd. */
+/** Looks up a uid or gid with getent, which covers all NSS sources (such as LDAP), not just /etc/passwd. */
 async function findId(
   database: 'passwd' | 'group',
   name: string,

@@ -33,14 +33,14 @@ export interface CleanupOptions {
   readonly moveTimeout: Milliseconds;
   /** How long a node or etcd may take to answer. */
   readonly inspectTimeout: Milliseconds;
-  /** The id of a proxy that is permanently gone. Empty: none. */
+  /** The id of a decommissioned proxy to remove from the list of known proxies, or an empty string. */
   readonly forgetProxy: string;
 }
 
 export interface CleanupLine {
   /**
-   * done: something was removed. left: something was not removed, or the result is not known. note: there was nothing
-   * to do.
+   * `done` means that something was removed. `left` means that the removal failed or could not be confirmed. `note`
+   * means that there was nothing to do.
    */
   readonly kind: 'done' | 'left' | 'note';
   readonly text: string;
@@ -52,8 +52,8 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, the clean-up takes the lock with the id of
-   * a `pgcm failover` that has died (a dead run). The id in `self` is used only if no dead run is known.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, it takes the lock under the id of a dead
+   * run (a `pgcm failover` process that has died). The id in `self` is used only if no dead run is known.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -70,14 +70,14 @@ const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
  * The time limit for finding out whether the holder of the lock is alive. A live holder renews its etcd lease.
- * pgsql-cluster-manager, the predecessor of pgcm, uses a lease of 60 s. pgcm must watch such a lease for 30 s to see
- * whether it is renewed.
+ * The holder could be pgsql-cluster-manager, the predecessor of pgcm, which uses a 60 s lease. It takes 30 s to tell
+ * whether such a lease is being renewed.
  */
 const LONGEST_LOOK: Milliseconds = 45_000;
 
 /**
  * Removes the locks, pauses and move requests that were left by runs of `pgcm failover` that died. For each dead run,
- * pgcm takes the failover lock with the id of that run, and cleans up on its behalf. If the run was only frozen and
+ * pgcm takes the failover lock under the id of that run, and cleans up on its behalf. If the run was only frozen and
  * wakes up, it can do no harm, because it has lost the lock.
  *
  * @returns what could not be removed; empty if everything was removed
@@ -119,8 +119,8 @@ function unknownIn(facts: Facts): readonly string[] {
 }
 
 /**
- * The ids of all runs that have left a pause or a request to move the primary. Runs that keep clients waiting come
- * first.
+ * The ids of all runs that have left behind a pause or a request to move the primary. Runs that keep clients waiting
+ * come first.
  */
 function runsIn(facts: Facts): readonly string[] {
   const request = valueOf(facts.request);
@@ -168,9 +168,9 @@ interface Authority {
 }
 
 /**
- * Takes the lock with the id of a dead run. That run may have asked the cluster manager to move the primary. This
- * function removes that request, releases the clients, and then releases the lock. If the primary may still be moved,
- * clients stay paused, because otherwise they could continue at a primary that is about to stop.
+ * Takes the lock under the id of a dead run. That run may have asked the cluster manager to move the primary. This
+ * function removes that request, releases the clients, and then releases the lock. If the request cannot be removed,
+ * the clients stay paused. Otherwise they could resume on a primary that is about to stop.
  */
 async function cleanUpAfter(
   context: CleanupContext,
@@ -220,7 +220,7 @@ async function release({ say }: CleanupContext, held: HeldLock): Promise<void> {
   } catch (error) {
     say({
       kind: 'left',
-      text: `could not release the failover lock of this clean-up, which expires in about 10 s: ${describeError(error)}`,
+      text: `could not release the failover lock of this clean-up; the lock expires in about 10 s: ${describeError(error)}`,
     });
   }
 }

@@ -8,14 +8,13 @@ import { formatDuration } from '../../util/durations.js';
 import type { CleanupContext } from './cleanup.js';
 
 /**
- * pgcm writes a request to etcd, which asks the proxies to release their clients. The request stays there for at least
- * this long, so that every proxy reads it.
+ * To make the proxies resume their clients, `pgcm cleanup` writes an `abort` request to etcd. The request stays there
+ * for at least this long, so that every proxy sees it.
  */
 const SHOWN: Milliseconds = 500;
 
 /**
- * Releases the clients of the PgBouncers on all Postgres nodes. The clients continue at the server that PgBouncer uses
- * now.
+ * Resumes the PgBouncers on all Postgres nodes, without changing the server that they point to.
  */
 export async function releaseNodes(
   { apis, options, say }: CleanupContext,
@@ -30,7 +29,7 @@ export async function releaseNodes(
         say({ kind: 'done', text: `${endpoint}: no client is paused on this node now` });
       } catch (error) {
         signal.throwIfAborted();
-        const text = `${endpoint}: could not resume clients on this node; paused clients continue after the pause-expiry of the dead failover`;
+        const text = `${endpoint}: could not resume clients on this node; paused clients continue after the pause-expiry timeout`;
         say({ kind: 'left', text: `${text}; the error was: ${describeError(error)}` });
       }
     }),
@@ -38,8 +37,8 @@ export async function releaseNodes(
 }
 
 /**
- * Makes the proxies release the clients that they have paused for this run of `pgcm failover`. Then removes the pause
- * request of the run.
+ * Makes the proxies resume the clients that they paused for the switchover whose id is `run`. Then removes that
+ * switchover's pause request from etcd.
  */
 export async function releaseProxies(
   context: CleanupContext,
@@ -65,8 +64,7 @@ export async function releaseProxies(
     held,
     signal,
   );
-  // Perhaps a proxy is about to pause its clients, but has not reported this yet. Such a proxy must see the request,
-  // too.
+  // Wait even if no proxy reports a pause: one may be just about to pause, and must also see the `abort` request.
   const [late] = await Promise.all([
     waitUntilRunning(context, run, resumeTimeout, signal),
     sleep(SHOWN, signal),
@@ -86,7 +84,7 @@ export async function releaseProxies(
   say({ kind: 'done', text: `the pause request of switchover ${run} (phase ${request.phase}): removed` });
 }
 
-/** @returns the ids of the proxies that still hold their clients for this run */
+/** @returns the ids of the proxies that are still paused for the given switchover */
 async function waitUntilRunning(
   { proxies }: CleanupContext,
   run: string,
@@ -114,8 +112,9 @@ async function waitUntilRunning(
 /**
  * A run of `pgcm failover` that died may have asked the cluster manager to move the primary. This function removes that
  * request from the cluster manager. `mandate` contains the id of the run. Any node that answers can remove the request.
- * @returns false if the primary may still be moved. Then clients must stay paused. Returns true if no node answers and
- * no request is known. This lets an administrator release the clients even while `pgcm supervise` is down on all nodes.
+ * @returns whether clients can be resumed, which is not the case while the primary might still move. If no node answers
+ * and no request is known, the result is true. This lets an administrator release the clients even while `pgcm
+ * supervise` is down on all nodes.
  */
 export async function removeMove(
   { options, say }: CleanupContext,
@@ -138,13 +137,13 @@ export async function removeMove(
     } catch (error) {
       signal.throwIfAborted();
       failures.push(`${api.endpoint}: ${describeError(error)}`);
-      // The cluster manager has answered that the move is not over. The other nodes would get the same answer.
+      // The cluster manager has answered that the move is still in progress. The other nodes would get the same answer.
       if (hasCode(error, 'conflict')) break;
     }
   }
   if (failures.length === 0) return true;
   const end = isListed
-    ? `${what} is still in the cluster manager; pgcm supervise removes this request within a minute; without supervise, the request ends after 10 min; `
+    ? `${what} is still in the cluster manager; pgcm supervise removes this request within a minute; if pgcm supervise is down, the request expires after 10 min; `
     : '';
   const text = `${end}the primary may still be moved, so clients stay paused until pause-expiry; to try again, run: pgcm cleanup`;
   say({ kind: 'left', text: `${text}; the errors were: ${failures.join('; ')}` });

@@ -5,8 +5,8 @@ import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import { bounded, type Step } from '../pipeline.js';
 
 /**
- * Refuses a failover that could lose data. Without --force, this step also refuses a failover in which clients could
- * wait long or see errors.
+ * Refuses a switchover that could lose data. Without --force, it also refuses one that could cause long waits or errors
+ * for clients.
  */
 export const check: Step<SwitchoverContext> = bounded({
   name: 'check',
@@ -27,8 +27,8 @@ export const check: Step<SwitchoverContext> = bounded({
       const text = weight === 'notice' ? describeFinding(finding) : describeWeighed(finding, true);
       log.warn(events.checkFinding, { kind, weight }, text);
     }
-    // If the lock of another run is the only problem, this step succeeds. The next step waits for the lock and then
-    // repeats the check.
+    // This step succeeds if the only problem is that another pgcm command holds the switchover lock. The next step
+    // waits for the lock and then repeats the check.
     if (refusals.some(({ kind }) => kind !== 'lock-held')) requireNone(refusals);
   },
 });

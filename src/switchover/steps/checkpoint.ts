@@ -11,8 +11,8 @@ import type { Step } from '../pipeline.js';
 
 /**
  * When the old primary stops, it writes all dirty pages while clients wait. A checkpoint before the pause leaves few
- * dirty pages. New pages become dirty during the first checkpoint, which may take long. So pgcm makes a second
- * checkpoint. If a checkpoint fails, the failover continues, because the only harm is a longer pause.
+ * dirty pages. That checkpoint can take a long time, so a second one flushes the pages that were dirtied in the
+ * meantime. If a checkpoint fails, the switchover continues, because the only harm is a longer pause.
  */
 export const checkpoint: Step<SwitchoverContext> = {
   name: 'checkpoint',

@@ -17,7 +17,7 @@ export const lock: Step<SwitchoverContext> = {
     const { log, holder, options } = context;
     log.info(events.etcdLockAcquire, { id: holder.id }, 'waiting for the failover lock in etcd');
     // Do not use runWithDeadline here: after Ctrl-C, it would return without waiting for acquire(). But acquire() must
-    // remove this run from the queue for the lock before the process ends.
+    // remove our entry from the lock's wait queue in etcd before the process exits.
     context.held = await acquire(context, signal);
     log.info(events.etcdLockAcquired, { revision: context.held.revision });
     stopWhenLost(context, context.held);
@@ -71,13 +71,13 @@ async function acquire(context: SwitchoverContext, signal: AbortSignal): Promise
   }
 }
 
-/** Interrupts this run when the lock is lost, because another run may have begun. */
+/** Interrupts this switchover if it loses the lock, because another switchover may then start. */
 function stopWhenLost({ log, stop }: SwitchoverContext, { lost }: HeldLock): void {
   const onLost = (): void => {
     log.error(
       events.etcdLockLost,
       {},
-      'this failover has lost its lock, and stops unless the move has already begun',
+      'this failover has lost its lock, and will abort unless it has already started to move the primary',
     );
     stop(lost.reason);
   };
@@ -85,7 +85,7 @@ function stopWhenLost({ log, stop }: SwitchoverContext, { lost }: HeldLock): voi
   else lost.addEventListener('abort', onLost, { once: true });
 }
 
-/** Repeats the check. Another run may have changed the cluster before this run got the lock. */
+/** Checks the cluster again, because another switchover may have changed it while we waited for the lock. */
 async function examineAgain(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const before = context.plan;
   requireNone(await examineUntilSettled(context, signal));

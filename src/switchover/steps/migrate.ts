@@ -14,8 +14,8 @@ import { requireStillPaused } from './pause.js';
 import { unmigrate } from './unmigrate.js';
 
 /**
- * Moves the primary to the target. Once the move is requested, an interrupt does not end this step, because clients can
- * continue only when the result of the move is known.
+ * Moves the primary to the target. Once the move is requested, this step ignores interrupts such as Ctrl-C, because
+ * pgcm must know the outcome before it resumes the clients.
  */
 export const migrate: Step<SwitchoverContext> = {
   name: 'migrate',
@@ -25,8 +25,8 @@ export const migrate: Step<SwitchoverContext> = {
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
-    // If this process was frozen, the lock may have expired unnoticed. The getter `lost` checks the clock, so it
-    // detects this case.
+    // If this process was frozen, its switchover lock in etcd may have expired unnoticed. The `lost` getter checks the
+    // clock, so it detects this case.
     const lost = context.held?.lost;
     if (lost?.aborted === true) throw abortError(lost, 'migrate');
     await move(context);
@@ -50,14 +50,14 @@ async function move(context: SwitchoverContext): Promise<void> {
 }
 
 /**
- * The nodes must answer the request to move the primary within moveTimeout. After that, pgcm may need the same time
- * again to find out whether the move has begun.
+ * The nodes must answer the request to move the primary within moveTimeout. After that, pgcm may need another
+ * moveTimeout to find out whether the move has begun.
  */
 function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
   return 2 * moveTimeout;
 }
 
-/** After one of these errors, it is certain that the request will not move the primary. */
+/** A request that fails with one of these errors is guaranteed not to move the primary. */
 const refusals = [
   'no-sync-standby',
   'refused',
@@ -70,7 +70,7 @@ const refusals = [
 /** If a node does not answer within this time, pgcm also asks the next node, to keep the pause short. */
 const HEAD_START: Milliseconds = 1_000;
 
-/** If less time than this remains, pgcm asks no further node, because the answer would come too late. */
+/** pgcm stops trying other nodes this long before the deadline, because their answers would come too late. */
 const ENOUGH_TO_ASK: Milliseconds = 100;
 
 async function requestMove(context: SwitchoverContext): Promise<Located> {
@@ -82,9 +82,9 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 }
 
 /**
- * Requests the move if `pgcm supervise` runs outside the database hosts. In such a cluster, each supervise process
- * serves all members. If one process does not answer, pgcm tries the next one, or retries until the process is back.
- * Repeating the request is safe, because the cluster manager knows whether it already has the request.
+ * Requests the move in clusters where `pgcm supervise` does not run on the database hosts. There, each supervise
+ * process serves all members. If one process does not answer, pgcm tries the next one, or retries until the process is
+ * back. Retrying is safe, because the cluster manager detects duplicate requests.
  *
  * A process that did not answer may still have sent the request to the cluster manager. Then the next process may see
  * no primary, because the move has begun. In that case, pgcm waits until the target is the primary.
@@ -100,8 +100,7 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
     } catch (error) {
       const isSilent = isSilence(error) || hasCode(error, 'in-doubt');
       if (!isSilent && !isInDoubt && hasCode(error, ...refusals)) context.move = { kind: 'not-begun' };
-      // `refused` is an answer of the cluster manager itself. It means that the cluster manager does not move the
-      // primary.
+      // A `refused` error comes from the cluster manager itself, so it is final: the primary will not move.
       if ((!isSilent && !isInDoubt) || hasCode(error, 'refused') || targetAddress === undefined) throw error;
       const fields = { target, error: describeError(error) };
       if (!isInDoubt)
@@ -119,8 +118,8 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Asks the node of the primary first. It is safe to ask several nodes. The request contains the target and the id of
- * this switchover, so all nodes request the same move.
+ * Asks the nodes to start the move, beginning with the primary. It is safe to ask several nodes. The request contains
+ * the target and the id of this switchover, so all nodes request the same move.
  */
 async function requestThroughNodes(context: SwitchoverContext): Promise<Located> {
   const { options } = context;
@@ -139,8 +138,8 @@ async function requestThroughNodes(context: SwitchoverContext): Promise<Located>
   try {
     return await runWithDeadline('migrate', requestTimeout(options), new AbortController().signal, work);
   } catch (error) {
-    // If every node that was asked has refused, the primary certainly does not move. A node that did not answer may
-    // still have asked the cluster manager.
+    // If every node that was asked has refused, the primary will definitely not move. But a node that did not answer
+    // may have forwarded the request to the cluster manager.
     const certain = failures.length === asked.length && failures.every((one) => hasCode(one, ...refusals));
     if (certain) context.move = { kind: 'not-begun' };
     throw error;
@@ -148,8 +147,8 @@ async function requestThroughNodes(context: SwitchoverContext): Promise<Located>
 }
 
 /**
- * Asks one node after another until a node accepts. After a refusal, pgcm asks no further node.
- * @param failures receives every error
+ * Asks one node after another until a node accepts. If a node refuses, the remaining nodes are not asked.
+ * @param failures an array to which this function appends every error
  * @returns undefined if no node accepted
  */
 async function firstAnswer<T>(
@@ -185,8 +184,8 @@ function isSilence(error: unknown): boolean {
 }
 
 /**
- * Asks the cluster manager whether it has the request to move the primary. Perhaps the request arrived, and only the
- * answer was lost.
+ * Asks the cluster manager whether it received the request to move the primary. Perhaps the request arrived, and only
+ * the answer was lost.
  */
 async function findRequestedMove(
   context: SwitchoverContext,
@@ -201,7 +200,7 @@ async function findRequestedMove(
     [...new Set(failures.map(describeError))].join('; '),
     { cause: refusal },
   );
-  // Only one node was asked, and that node refused. So there is no move.
+  // Only one node was asked, and that node refused. So the move cannot have started.
   if (failures.length === 1 && hasCode(refusal, ...refusals)) throw error;
   const found = await Promise.all(
     apis.map(async (api) => {

@@ -19,7 +19,7 @@ import { Watched } from '../watched.js';
 import { release } from './release.js';
 
 /**
- * pgcm waits this much longer than pause-timeout. So a node that cannot pause gives up first and reports the reason.
+ * Added to pause-timeout, so that a node that cannot pause has time to report why before this step times out.
  */
 const GRACE: Milliseconds = 2_000;
 
@@ -41,7 +41,7 @@ export const pause: Step<SwitchoverContext> = {
   },
   async run(context, signal) {
     const { routes, proxies, options } = context;
-    // Opening a watch takes two round trips to etcd. So pgcm opens the watches before clients wait.
+    // Opening a watch takes two round trips to etcd. Do it now, so that it does not prolong the pause.
     context.watched ??= {
       proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
       route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
@@ -58,8 +58,8 @@ export const pause: Step<SwitchoverContext> = {
 
 /**
  * Looks again for transactions that would delay the pause, because new transactions may have begun during the
- * checkpoint. With --terminate-blockers, pgcm also ends old transactions.
- * @throws PgcmError `refused` if a transaction that would delay the pause remains, unless --force is set
+ * checkpoint. With --terminate-blockers, pgcm also terminates old transactions.
+ * @throws PgcmError `refused` if such a transaction is still open and --force is not set
  */
 async function removeBlockers(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const { options } = context;
@@ -83,7 +83,7 @@ async function transactionsOn(
   return postgres?.transactions ?? [];
 }
 
-/** @returns whether any transaction was ended */
+/** @returns whether any transaction was terminated */
 async function terminate(
   context: SwitchoverContext,
   transactions: readonly OpenTransaction[],
@@ -106,7 +106,7 @@ async function terminate(
   return ended.length > 0;
 }
 
-/** Finds out to which server clients are sent, and how to pause each PgBouncer. */
+/** Reads the current route, and decides whether to pause each PgBouncer through its proxy or through the node API. */
 async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise<Pausing> {
   const { options, facts, watched } = context;
   if (watched === undefined) throw new PgcmError('internal', 'the keys in etcd are not watched');
@@ -165,7 +165,7 @@ async function pauseAll(context: SwitchoverContext, pausing: Pausing, signal: Ab
     await Promise.all(works);
   } catch (error) {
     stop.abort(error);
-    // Wait until no pause is in progress. Otherwise a PgBouncer could pause after the release.
+    // Wait for all pause calls to return. Otherwise a late call could pause a PgBouncer after the undo has resumed it.
     await Promise.allSettled(works);
     throw error;
   }
@@ -195,19 +195,20 @@ async function pauseNode(
   await insist(signal, () => api.pause(order, mandateOf(context), signal));
 }
 
-/** A move takes about this long. If the pause ended during the move, clients would see errors. */
+/** Moving the primary takes about this long. If the pause ended during the move, clients would see errors. */
 const MOVE_TAKES: Milliseconds = 3_000;
 
 /**
  * Checks right before the move that all clients still wait, and that the pause lasts long enough. A restart of `pgcm
- * supervise` or `pgcm proxy` would have ended the pause on that host. If pgcm was frozen for some time, the pause may
- * be almost over.
- * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary was not moved yet, so the run
- * can be undone.
+ * supervise` or `pgcm proxy` would have ended the pause on that host. If this process has stalled, the pause may be
+ * about to expire.
+ * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary has not moved yet, so the
+ * switchover can still be undone.
  */
 export async function requireStillPaused(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const { pausing, options } = context;
-  if (pausing === undefined) throw new PgcmError('internal', 'the move comes after the pause');
+  if (pausing === undefined)
+    throw new PgcmError('internal', 'cannot move the primary before the pause step has run');
   const left = timeLeft(pausing.since, options.pauseExpiry);
   // A node without a proxy does not report whether its clients are still paused. So pgcm pauses them again.
   if (pausing.byRpc.length > 0) {
@@ -219,7 +220,7 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   requireProxiesPaused(context, pausing);
 }
 
-/** @throws PgcmError `timed-out` if the pause may end before the move ends */
+/** @throws PgcmError `timed-out` if the pause could expire before the primary has moved */
 function timeLeft(since: Milliseconds, expiry: Milliseconds | 'never'): Milliseconds | 'never' {
   if (expiry === 'never') return 'never';
   const left = Math.floor(since + expiry - monotonic());

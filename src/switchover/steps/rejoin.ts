@@ -7,12 +7,15 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, insist, mandateOf } from '../nodes.js';
 import { bounded, type Step } from '../pipeline.js';
 
-/** Added to rejoin-timeout. It lets the old primary answer even if `pgcm supervise` restarts there. */
+/**
+ * Extra time on top of rejoin-timeout, in case `pgcm supervise` restarts on the old primary and the request has to be
+ * retried.
+ */
 const GRACE: Milliseconds = 3_000;
 
 /**
- * Waits until the old primary is a standby that receives WAL. If its PostgreSQL is down, pgcm asks the cluster manager
- * to start PostgreSQL, but only if its WAL has not diverged from the WAL of the new primary.
+ * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down there, pgcm asks the cluster
+ * manager to start it. pgcm skips this request if the WAL of the old and new primaries has diverged.
  */
 export const rejoin: Step<SwitchoverContext> = bounded({
   name: reportedSteps.rejoin,

@@ -47,8 +47,8 @@ export const release: Undo<SwitchoverContext> = {
 };
 
 /**
- * Returns the route (the address of the primary) that PgBouncer must use before clients continue. Undefined: PgBouncer
- * keeps its current route.
+ * Returns the route (the address of the primary) that PgBouncer must use before clients continue. Returns undefined if
+ * PgBouncer should keep its current route.
  */
 async function routeForClients(
   context: SwitchoverContext,
@@ -72,8 +72,8 @@ async function routeForClients(
 }
 
 /**
- * Finds the node at which clients can continue. The cluster manager may still demote the old primary. So clients return
- * to the old primary only after pgcm has cancelled its request to move the primary.
+ * Finds the node at which clients can continue. If that is the old primary, pgcm first cancels its request to move the
+ * primary. Otherwise the cluster manager could still demote the node after the clients have returned to it.
  */
 async function settledNode(context: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const first = await writableNode(context, signal);

@@ -11,12 +11,12 @@ import type { Undo } from '../pipeline.js';
 const RETRY_INTERVAL: Milliseconds = 200;
 
 /**
- * After the move, the request to move the primary may still be in the cluster manager. This step removes that request.
- * It does not remove requests that an administrator has made.
+ * The `migrate` step asks the cluster manager to move the primary. The cluster manager may keep that request even after
+ * the move, so this step removes it. Requests made by an administrator are left alone.
  */
 export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',
-  describe: () => 'remove the request to move the primary from the cluster manager',
+  describe: () => 'ask the cluster manager to remove the request to move the primary',
   // The nodes are asked one after another, and each node that is down costs a full moveTimeout.
   timeout: ({ options, apis }) => options.moveTimeout * apis.length,
   async run(context, signal) {
@@ -72,6 +72,6 @@ async function verify(
   if (!moves.includes(holder.id)) return;
   throw new PgcmError(
     'conflict',
-    `the cluster manager still has the request to move the primary, although ${by.endpoint} reported that this request is removed; run: pgcm cleanup`,
+    `the cluster manager still has the request to move the primary, although ${by.endpoint} reported having removed it; run: pgcm cleanup`,
   );
 }

@@ -52,7 +52,7 @@ async function connect(): Promise<Client> {
     connectionTimeoutMillis: timeoutMs,
     query_timeout: timeoutMs,
   });
-  // Without this handler, a lost connection would end this program. With it, only the next query fails.
+  // Without this handler, a lost connection would crash this program. With it, only the next query fails.
   client.on('error', () => undefined);
   await client.connect();
   return client;

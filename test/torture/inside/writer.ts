@@ -15,7 +15,7 @@ interface Row {
 
 /**
  * One client. It makes one autocommit insert at a time, and uses each id only once. After an error, it opens a new
- * connection. With several hosts, it searches for the host that accepts writes, like libpq with
+ * connection. With several hosts, it looks for the one that accepts writes, like libpq with
  * target_session_attrs=read-write.
  */
 export class Writer {
@@ -95,7 +95,8 @@ export class Writer {
       ...place,
       user: 'app',
       database: 'app',
-      // A client with a single host uses PgBouncer, which may hold new connections during a failover. So wait longer.
+      // If there is only one host, it is a PgBouncer. That needs a longer timeout, because PgBouncer may keep new
+      // connections waiting during a failover.
       connectionTimeoutMillis: this.target.hosts.length > 1 ? connectTimeoutMs : this.target.timeoutMs,
       query_timeout: this.target.timeoutMs,
     });

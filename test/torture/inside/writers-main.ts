@@ -1,5 +1,6 @@
 /**
- * This program runs on the client host. Its clients write all the time.
+ * Generates the load for the torture test. It runs on the client host, and starts database clients that write
+ * continuously.
  * Usage: writers-main.js CONFIG (WritersConfig as JSON)
  */
 import { Emitter, stopSignal } from '../../../bench/inside/emit.js';

@@ -61,9 +61,20 @@ describe('failures in a cluster with Pacemaker', () => {
       );
       await load.untilAllRun(expiryLimit);
       await untilNothingIsLeft(cluster);
+      // If etcd failed before the promotion, Pacemaker has recorded a failed promotion. pgcm refuses a switchover
+      // until Pacemaker forgets this failure, which takes 10 s (failure-timeout).
+      await eventually(async () => !(await hasFailedActions()), {
+        limit: orphanLimit,
+        every: 500,
+        what: 'crm_mon shows no failed action',
+      });
       await nextSucceeds(cluster);
     });
   });
+
+  async function hasFailedActions(): Promise<boolean> {
+    return (await cluster.output('pg01', 'crm_mon', '--output-as=xml')).includes('<failure ');
+  }
 
   /** Whether the database `app` is paused. The second-last column of SHOW DATABASES has the answer. */
   async function isPaused(bouncer: string): Promise<boolean> {

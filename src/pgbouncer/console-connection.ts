@@ -17,6 +17,8 @@ export interface ConsoleOptions {
   readonly database: string;
   /** The time limit for a command, including the login (pgbouncer-timeout). For PAUSE, it covers only the login. */
   readonly timeout: Milliseconds;
+  /** How long a pause waits for PgBouncer's unfinished logins to PostgreSQL. The default is 250 ms. */
+  readonly loginWait?: Milliseconds;
 }
 
 export type Row = Record<string, unknown>;

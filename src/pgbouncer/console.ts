@@ -1,6 +1,6 @@
 import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope, PoolMode } from '../domain/bouncer.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
-import { abortError, sleep, withEither } from '../util/deadline.js';
+import { abortError, runWithDeadline, sleep, withEither } from '../util/deadline.js';
 import { inLanes } from '../util/lanes.js';
 import { ConsoleClient, socketPath, type ConsoleOptions, type Row } from './console-connection.js';
 
@@ -14,6 +14,8 @@ const DATABASE_NOT_PAUSED = 'is not paused';
 const NO_DATABASE = 'no such database';
 
 const DRAIN_CHECK_INTERVAL = 20;
+const LOGIN_CHECK_INTERVAL = 2;
+const LOGIN_WAIT = 250;
 
 /**
  * PgBouncer normally answers within a few milliseconds. If a PAUSE has no answer after this time (in ms), pgcm assumes
@@ -60,6 +62,7 @@ export class PgBouncer implements Bouncer {
     // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME that undoes it could also end this
     // new pause.
     await this.#undoing;
+    await this.#untilNoLogins(scope, signal);
     this.#paused = scope;
     const commands = pauseCommands(scope);
     const progress = { sent: false };
@@ -73,6 +76,30 @@ export class PgBouncer implements Bouncer {
       const undoing = this.#undo(error);
       this.#undoing = undoing;
       throw await undoing;
+    }
+  }
+
+  /**
+   * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt them, and PgBouncer
+   * would then reject queries after the pause. See docs/decisions/0004-login-retry.md.
+   */
+  async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    const isLoggingIn = (pool: Row): boolean =>
+      (scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '')) &&
+      this.#number(pool, 'sv_login') > 0;
+    try {
+      await runWithDeadline(
+        'waiting for logins',
+        this.#options.loginWait ?? LOGIN_WAIT,
+        signal,
+        async (on) => {
+          while ((await this.#console.ask('SHOW POOLS', on)).some(isLoggingIn))
+            await sleep(LOGIN_CHECK_INTERVAL, on);
+        },
+      );
+    } catch (error) {
+      // A slow login must not prevent the pause. If the console does not work, the PAUSE command reports that next.
+      if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
     }
   }
 

@@ -65,6 +65,54 @@ describe("PgBouncer's console", () => {
     await bouncer.reload(soon());
   });
 
+  const slowServers = async (): Promise<number> =>
+    (await server.console('SHOW SERVERS')).filter((row) => row['database'] === 'slow').length;
+
+  /** Runs `work` while PgBouncer logs in to PostgreSQL for the database `slow`. Each such login takes `seconds`. */
+  async function duringLogin(seconds: number, work: () => Promise<void>): Promise<void> {
+    const slow = `slow = host=127.0.0.1 port=${postgres.port} dbname=postgres connect_query='SELECT pg_sleep(${seconds})'`;
+    server.writeDatabases(`${app('127.0.0.1')}\n${slow}`);
+    await bouncer.reload(soon());
+    const first = Promise.allSettled([server.connect('slow')]);
+    try {
+      await eventually(async () => (await slowServers()) > 0);
+      await work();
+    } finally {
+      await server.console('KILL slow');
+      await first;
+      await bouncer.resume(soon());
+      server.writeDatabases(app('127.0.0.1'));
+      await bouncer.reload(soon());
+    }
+  }
+
+  it('a pause lets a login to PostgreSQL finish, so that queries do not fail after the pause', () =>
+    duringLogin(0.5, async () => {
+      const writer = await server.connect('slow');
+      const reader = await server.connect('slow');
+      // The transaction occupies the only server connection, so the reader's query causes another login.
+      await writer.query('BEGIN');
+      const reading = reader.query('SELECT 1');
+      await eventually(async () => (await slowServers()) === 2);
+      await writer.query('COMMIT');
+      await reading;
+      await as({ loginWait: 10_000 }).pause(['slow'], soon());
+      await bouncer.resume(soon());
+      assert.equal((await writer.query('SELECT 1')).rowCount, 1);
+    }));
+
+  it('a login that hangs does not prevent a pause', () =>
+    duringLogin(60, async () => {
+      await bouncer.pause('all', AbortSignal.timeout(10_000));
+      assert.equal(await bouncer.resume(soon()), 'resumed');
+    }));
+
+  it('a pause does not wait for logins to other databases', () =>
+    duringLogin(60, async () => {
+      await as({ loginWait: 60_000 }).pause(['app'], AbortSignal.timeout(10_000));
+      assert.equal(await bouncer.resume(soon()), 'resumed');
+    }));
+
   it('after a pause was aborted, the open transaction can commit, and other clients continue immediately', async () => {
     const writer = await server.connect('app');
     const other = await server.connect('app');

@@ -1,4 +1,4 @@
-import type { ClusterView, Member, PrimaryFinding, Role } from '../../domain/cluster.js';
+import type { ClusterView, Member, PrimaryFinding, Role, SyncState } from '../../domain/cluster.js';
 import type { Coordination, ListedMember, MemberReport } from '../../domain/coordination.js';
 import type { Entitlement } from '../../domain/entitlement.js';
 
@@ -58,10 +58,17 @@ function memberOf(
   return {
     name,
     role,
-    syncState: role === 'primary' ? 'unknown' : isEntitled && report?.streams === true ? 'sync' : 'async',
+    syncState: syncStateOf(role, isEntitled, report?.streams === true),
     online: report !== undefined,
     unclean: false,
   };
+}
+
+function syncStateOf(role: Role, isEntitled: boolean, streams: boolean): SyncState {
+  if (role === 'primary') return 'unknown';
+  // A disconnected standby has outdated data. If it counted as `async`, proxies would keep sending readers to it.
+  if (role === 'standby' && !streams) return 'unknown';
+  return isEntitled && streams ? 'sync' : 'async';
 }
 
 function roleOf(name: string, record: Entitlement | undefined, report: MemberReport | undefined): Role {

@@ -33,9 +33,12 @@ function count(counts, { type, data }) {
   return true;
 }
 
-/** The first line of the error. The whole error is in the output of the test file. */
+/** The start and the end of the error, on one line. The whole error is in the output of the test file. */
 function reasonOf({ cause = '', message }) {
-  return String(cause.message ?? (cause || message)).split('\n', 1)[0];
+  const text = String(cause.message ?? (cause || message))
+    .trim()
+    .replaceAll(/\s*\n\s*/g, ' | ');
+  return text.length <= 1_500 ? text : `${text.slice(0, 500)} ... ${text.slice(-1_000)}`;
 }
 
 /**

@@ -94,6 +94,12 @@ test('the result counts tests but not suites, and lists skipped and todo tests b
   assert.doesNotMatch(printed, /"passed"/);
 });
 
+test('the reason for a failure includes the first and the last lines of a long error', async () => {
+  const { failed } = await run(`
+    test('a', () => { throw new Error(['first', ...Array(500).fill('middle'), 'last'].join('\\n')); });`);
+  assert.match(failed.join(), /^a: first \| middle.{0,1600}middle \| last$/);
+});
+
 test('a file without tests fails', async () => {
   assert.deepEqual((await run('')).complaints, ['contains no test']);
 });

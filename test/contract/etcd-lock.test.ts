@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { describeError, hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
@@ -217,13 +218,13 @@ describe('the failover lock', () => {
 
   it('if etcd is down, the holder treats the lock as lost before the lease can expire', async () => {
     const held = await lockOf({ ttl: SHORT }).acquire(holder, forever);
-    const start = performance.now();
     await servers.killAll();
-    await eventually(() => held.lost.aborted);
+    // etcd renewed the lease before it was killed, so the lease is over after this delay at the latest.
+    await delay(SHORT);
+    assert.equal(held.lost.aborted, true);
     const reason: unknown = held.lost.reason;
     assert.ok(hasCode(reason, 'lock-lost') && !reason.retryable);
     assert.match(reason.message, /etcd has not confirmed its renewal in time: .*ECONNREFUSED/);
-    assert.ok(performance.now() - start < 10 * SHORT);
     await assert.rejects(held.release(forever), (error) => hasCode(error, 'unavailable'));
   });
 

@@ -117,10 +117,17 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     const etcd = connect(servers, secure);
     const reading = await routesOf(etcd).read(forever);
     assert.ok(reading.kind === 'route');
+    // The version of a key counts the writes to this key.
+    const writes = async (): Promise<number> => {
+      const json = await servers.etcdctl(['--user=root:secret', 'get', '/master', '--write-out=json']);
+      return Number(/"version":(\d+)/.exec(json)?.[1] ?? assert.fail(json));
+    };
+    const writesBefore = await writes();
     await servers.member(0).terminate();
     await servers.startAll();
     const outcome = await routesOf(etcd).publish(second, reading.route.revision, forever);
     assert.equal(outcome.kind, 'published');
+    assert.equal(await writes(), writesBefore + 1);
   });
 
   it('a client keeps watching the route after its etcd role was revoked and granted again', async () => {

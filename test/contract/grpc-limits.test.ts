@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { nodeApi } from '../../src/grpc/client.js';
 import { FakeNode, mandate } from '../fakes/node.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { serve, type Served } from './api-server.js';
 
 const never = new AbortController().signal;
@@ -59,12 +59,20 @@ describe('limits for clients of the failover API', () => {
   it('a connection handles at most 16 calls at once, and further calls wait', async () => {
     const one = await session();
     assert.equal(one.remoteSettings.maxConcurrentStreams, 16);
-    node.hangs = true;
+    let answer = (): void => undefined;
+    const held = new Promise<void>((resolve) => (answer = resolve));
+    let started = 0;
+    node.inspect = () => {
+      started += 1;
+      return held.then(() => node.found);
+    };
     const api = nodeApi(served.endpoint);
-    const answers = Promise.allSettled(Array.from({ length: 40 }, () => api.healthCheck(1_000, never)));
-    await eventually(() => node.asked === 16);
+    const answers = Promise.all(Array.from({ length: 40 }, () => api.inspect(20_000, never)));
+    await eventually(() => started >= 16);
+    await stays(() => started === 16, 200);
+    answer();
     await answers;
-    node.hangs = false;
+    assert.equal(started, 40);
     api.close();
   });
 

@@ -25,6 +25,8 @@ export const places = {
   /** The password of the role `app`, for libpq. */
   appPassfile: `${folder}/app.pgpass`,
   etcdSettings: `${folder}/etcd.env`,
+  /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
+  reloadPending: '/run/pgcm-reload-pending',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
   bouncer: '/etc/pgbouncer',

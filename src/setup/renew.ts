@@ -36,14 +36,19 @@ export async function renew(given: Renewal): Promise<void> {
     authority === undefined
       ? await renewThroughService(given)
       : await signOwnCertificate(system, authority, await given.host(), signal);
-  if (!isNew) return;
-  say('this host has a new certificate, which is valid for a year');
+  if (isNew) {
+    await system.write(places.reloadPending, '', everybody);
+    say('this host has a new certificate, which is valid for a year');
+  }
+  // If a reload fails, the marker file stays, so the next run tries again.
+  if ((await system.read(places.reloadPending)) === undefined) return;
   // Only PostgreSQL and PgBouncer need a reload. All other programs notice the new files by themselves.
   if (authority !== undefined) {
     const { place } = clusterSecrets.parse(JSON.parse((await system.read(places.secrets)) ?? '{}'));
     await sql(system, place.port, 'SELECT pg_reload_conf()');
   }
   await (await localBouncer(system)).reload(signal);
+  await system.run('rm', ['-f', places.reloadPending]);
 }
 
 async function noteEndpoints({ system, etcd, say, signal }: Renewal): Promise<void> {

@@ -111,7 +111,10 @@ describe('the installation that the README describes', () => {
     };
     const before = await certificates();
     // pgcm renews a certificate after two thirds of its lifetime, or if it is missing.
-    await hosts.check(host, 'rm /etc/pgcm/tls/postgres.crt && systemctl start pgcm-renew');
+    await hosts.check(host, 'rm /etc/pgcm/tls/postgres.crt');
+    // With a broken psql, the first run cannot reload PostgreSQL. The second run has to do that.
+    await hosts.check(host, 'ln -s /bin/false /usr/local/bin/psql && ! systemctl start pgcm-renew');
+    await hosts.check(host, 'rm /usr/local/bin/psql && systemctl start pgcm-renew');
     const areNew = async (): Promise<boolean> => (await certificates()).every((one, i) => one !== before[i]);
     await eventually(areNew, { limit: 60_000, every: 1_000, what: 'all programs use the new certificate' });
   }

@@ -42,10 +42,10 @@ export const patroni: Contender = {
   packages: ['patroni', 'haproxy', 'etcd-server'],
   methods: [
     throughHaproxy('patroni_haproxy', 'Patroni, HAProxy', 'documented'),
-    throughHaproxy('patroni_haproxy_tuned', 'Patroni, HAProxy, shorter times', 'tuned'),
+    throughHaproxy('patroni_haproxy_tuned', 'Patroni, HAProxy, shorter timeouts', 'tuned'),
     {
       key: 'patroni_multi_host',
-      title: 'Patroni, shorter times, clients choose the host',
+      title: 'Patroni, shorter timeouts, clients choose the host',
       prepare: async (playground, signal) => {
         await giveUpOnSilence(playground);
         await setTimes(playground, 'tuned', signal);

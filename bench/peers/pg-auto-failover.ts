@@ -43,7 +43,7 @@ export const pgAutoFailover: Contender = {
     },
     {
       key: 'pg_auto_failover_tuned',
-      title: 'pg_auto_failover, shorter times, clients choose the host',
+      title: 'pg_auto_failover, shorter timeouts, clients choose the host',
       prepare: shortenTimes,
       choosesHost: true,
       targets: (hosts, clients) => multiHost(ofKind(hosts, 'postgres'), clients),

@@ -55,7 +55,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A member',
     where: '/pgcm/cluster/members/NAME',
     about:
-      'This key and the next two exist only with `cluster-manager = "native"`. Each member writes its own key when it joins. The key ' +
+      'This key and the next two are used in a native cluster, and with the resource agent of pgcm. Each member writes its own key when it joins. The key ' +
       'stays when the member is down. To remove a member for good, run `pgcm leave` on its host. If the host is lost, run ' +
       '`pgcm remove NODE` on another member.',
     record: listedMember,
@@ -71,7 +71,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
-      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target of the switchover reads it. The key disappears after a minute at the latest.',
+      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target of the switchover reads it. `pgcm supervise` deletes the key when the switchover ends or loses its lock.',
     record: moveRequest,
   },
   {
@@ -89,7 +89,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
-      'This key exists only if pgcm runs PostgreSQL. `pgcm supervise` on the node of the primary writes ' +
+      'This key is used in a native cluster, and with the resource agent of pgcm. A standby writes it just before its promotion. At other times, `pgcm supervise` on the node of the primary writes ' +
       'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
       'this key by hand. Without this key, no member is promoted. If the key is lost, create a new record with `pgcm adopt`.',
     record: entitlement,

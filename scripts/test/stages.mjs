@@ -183,7 +183,7 @@ export function parseTestArguments(args) {
   const [pattern] = rest;
   if (rest.length > 1 || pattern?.startsWith('-')) {
     throw new Problem(
-      `usage: npm test -- [all] [${names.join('|')}]... [PATTERN]; wrong arguments: '${rest.join(' ')}'`,
+      `usage: npm test -- all, or npm test -- [${names.join('|')}]... [PATTERN]; wrong arguments: '${rest.join(' ')}'`,
       2,
     );
   }

@@ -44,7 +44,7 @@ export interface Topology {
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
   /**
-   * If true, a switchover may also go to an asynchronous standby. This loses no commit, because
+   * If true, a switchover may also go to an asynchronous standby. Paused clients lose no commit, because
    * `ClusterManager.switchover` first waits until this standby has all WAL.
    */
   readonly asyncTargets?: boolean | undefined;
@@ -135,8 +135,8 @@ export interface ClusterManager {
 
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
-   * that an administrator made by hand are left alone. Returns once the request can no longer cause the primary to be
-   * stopped.
+   * that an administrator made by hand are left alone. Some cluster managers cannot withdraw a request, or are already
+   * acting on it. The call then waits until pgcm's request can no longer stop the primary.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;

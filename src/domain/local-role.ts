@@ -19,9 +19,9 @@ export type LocalRole =
       /** How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. */
       readonly clockAhead: Milliseconds;
     }
-  /** PostgreSQL accepts no connections yet, because it is still replaying WAL. */
+  /** PostgreSQL rejects connections because it is starting up, recovering or shutting down. */
   | { readonly kind: 'starting' }
-  /** PostgreSQL does not answer, or returns an error other than "starting up". */
+  /** PostgreSQL does not answer, or returns any other error. */
   | { readonly kind: 'silent'; readonly error: unknown };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */

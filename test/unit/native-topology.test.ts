@@ -7,7 +7,7 @@ import { nextHealth, type ReplicaHealth } from '../../src/domain/replica-health.
 /** Decides whether the standby pg02 may serve read-only clients at the time `now`. Its lag is unknown. */
 function healthAt(now: number, streams: boolean, before: ReplicaHealth): ReplicaHealth {
   const name = 'pg02';
-  const address = parseAddress('10.0.0.2') ?? assert.fail('invalid address');
+  const address = parseAddress('10.0.0.2');
   const rest = { primaryOf: 0, record: 1, position: 0n, asks: 0, answers: 0, doing: '' };
   const coordination = {
     members: [{ name, host: name, address, port: 5432, api: `${address}:8080` }],

@@ -1,6 +1,6 @@
 /**
- * Uses the logs of `pgcm failover` and of the daemons to show why clients wait during a switchover. The functions in
- * this file have no side effects.
+ * Uses the logs of `pgcm failover` and of the daemons to break down the time that clients wait during a switchover. The
+ * functions in this file have no side effects.
  */
 import { onMachineClock } from './clock.js';
 import type { DaemonLine } from './daemon-logs.js';
@@ -15,8 +15,8 @@ export interface Moment {
 }
 
 /**
- * The events that explain how long clients wait in a switchover, in their usual order. A milestone is missing if
- * nothing recorded the event.
+ * The timestamps of the key events of a switchover, in their usual order. A milestone is missing if nothing recorded
+ * the event.
  */
 export interface Milestones {
   readonly started: number;

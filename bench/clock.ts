@@ -1,7 +1,7 @@
 /**
- * Milliseconds on CLOCK_MONOTONIC. All hosts of a playground (the test cluster) share this clock with the machine, so
- * times from different processes can be compared. `performance.now()` is not suitable, because it starts at 0 in each
- * process.
+ * Milliseconds on CLOCK_MONOTONIC. All hosts of a playground (the test cluster) run on one machine and share this
+ * clock, so times from different processes can be compared. `performance.now()` is not suitable, because it starts at 0
+ * in each process.
  */
 export function machineClock(): number {
   return Number(process.hrtime.bigint()) / 1e6;

@@ -119,9 +119,7 @@ export async function waitUntilNothingMissing(
     if (missing === undefined) return;
     const now = performance.now();
     if (now > deadline)
-      throw new Error(
-        `the cluster is not complete after ${withinMs / 1_000} s: still waiting for ${missing}`,
-      );
+      throw new Error(`the cluster is not healthy after ${withinMs / 1_000} s: still waiting for ${missing}`);
     await delay(Math.max(pollMs, now - checked), undefined, { signal });
   }
 }

@@ -1,4 +1,4 @@
-/** Reads what `pgcm supervise` and `pgcm proxy` logged on all hosts during a benchmark run. */
+/** Collects the logs of `pgcm supervise` and `pgcm proxy` from all hosts, for one benchmark run. */
 import type { Playground } from '../playground/client.js';
 import type { DaemonName } from '../playground/clusters/kind.js';
 import { onMachineClock } from './clock.js';
@@ -7,7 +7,10 @@ import { readLogLine, type FailoverRun, type LogLine } from './failover-command.
 export interface DaemonLine extends LogLine {
   readonly host: string;
   readonly daemon: DaemonName;
-  /** When the line was logged, on machineClock(). It can be off by 1 ms, because the log has millisecond resolution. */
+  /**
+   * When the line was logged, as a machineClock() time. It can be off by 1 ms, because the log has millisecond
+   * resolution.
+   */
   readonly at: number;
 }
 

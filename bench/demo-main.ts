@@ -20,8 +20,8 @@ Options (default values are in parentheses)
   --help             show this text
 
 Exit status
-  0  the synchronous standby became the primary, every PgBouncer uses it, and no write through PgBouncer on the
-     Postgres nodes failed or was lost
+  0  the synchronous standby became the primary, and every PgBouncer uses it. Clients that use PgBouncer on the
+     Postgres nodes had no failed or lost writes
   1  something went wrong; the reason is on stderr
   2  the command line is wrong
 `;
@@ -63,7 +63,7 @@ process.exitCode = await runProgram('demo', async (signal) => {
       if (problems.length > 0) throw new DemoFailed();
       tell(
         'success: the synchronous standby is the new primary, every PgBouncer uses it, ' +
-          'and no write through PgBouncer on the Postgres nodes failed or was lost',
+          'and the clients that use PgBouncer on the Postgres nodes had no failed or lost writes',
       );
       if (keep) await explain(playground, tell, signal);
     });

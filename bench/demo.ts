@@ -133,7 +133,7 @@ async function judge(playground: Playground, result: SwitchResult): Promise<stri
   }
   const { errors, lost } = figuresOf(result, isNode);
   const through = 'through PgBouncer on the Postgres nodes';
-  if (errors > 0) problems.push(`${errors} statements or connections ${through} failed`);
-  if (lost > 0) problems.push(`${lost} acknowledged writes ${through} are lost`);
+  if (errors > 0) problems.push(`${errors} statements or connections failed (${through})`);
+  if (lost > 0) problems.push(`${lost} acknowledged writes are lost (sent ${through})`);
   return problems;
 }

@@ -33,8 +33,8 @@ const deadlineMs = 180_000;
 const rollBackMs = 5_000;
 
 /**
- * Runs `pgcm failover` and waits until it exits. If the switchover fails, this function does not throw: the result
- * contains the exit status. @throws if the command cannot be started, is aborted, or takes too long
+ * Runs `pgcm failover` and waits until it exits. A failed switchover shows in the exit status of the result. This
+ * function throws only if the command cannot be started, is aborted, or takes too long
  */
 export async function runFailover(
   playground: Playground,

@@ -1,7 +1,7 @@
 /** How long Pacemaker took to fence a host, according to its log. */
 import type { Playground } from '../playground/client.js';
 
-/** How many lines to read from the end of the log. This is enough to cover one benchmark run. */
+/** How many lines to read from the end of the log: enough to cover one benchmark run. */
 const lastLines = '5000';
 
 /**

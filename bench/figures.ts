@@ -3,7 +3,10 @@ import { longestGap, longestWait, lostAndDoubt, slowestRate, spread, type Spread
 import type { Target } from './records.js';
 import { clientsOf, type SwitchResult } from './switch.js';
 
-/** The figures of one run. Times are in milliseconds. main.ts explains the figures in its help text. */
+/**
+ * The figures of one run, that is, of one switchover. Times are in milliseconds. main.ts explains the figures in its
+ * help text.
+ */
 export interface RunFigures {
   readonly stall: number;
   readonly maxWait: number;

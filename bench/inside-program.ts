@@ -60,8 +60,8 @@ export class InsideProgram<R extends { readonly kind: string }> {
   }
 
   /**
-   * Waits until the program prints a record of this kind. @throws if the program exits first, or if the signal is
-   * aborted
+   * Waits until the program prints a record with the given `kind`.
+   * @throws if the program exits first, or if the signal is aborted
    */
   async reached(kind: R['kind'], signal: AbortSignal): Promise<void> {
     const wake = (): void => this.#wake();

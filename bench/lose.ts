@@ -1,6 +1,6 @@
 /**
- * Makes the primary fail under load, and records what the clients see. Each node also has a prober: a program that
- * repeatedly checks whether the node accepts writes.
+ * Takes the primary down while clients are writing, and records what they see. Each node also has a prober: a program
+ * that repeatedly checks whether the node accepts writes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -59,8 +59,8 @@ interface Writable {
 type Probers = ReadonlyMap<HostStatus, InsideProgram<ProbeRecord>>;
 
 /**
- * This interval is longer than in `bench switchover`, which has only one prober. Here, every node has a prober, and
- * each prober takes CPU time from the cluster.
+ * The interval between two probes. It is longer than in `bench switchover`, which has only one prober. Here, every node
+ * has a prober, and each prober takes CPU time from the cluster.
  */
 const probeIntervalMs = 10;
 const pollMs = 50;

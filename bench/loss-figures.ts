@@ -1,4 +1,4 @@
-/** Calculates the results of one failure of the primary, and summarises several failures. Pure functions. */
+/** Pure functions that calculate and summarise the figures of benchmark runs in which the primary fails. */
 import { details } from './breakdown.js';
 import { summarise, type RunFigures } from './figures.js';
 import type { LossResult } from './lose.js';

@@ -25,14 +25,17 @@ export interface LossReport extends Figures {
   readonly fault: FaultName;
   readonly clients: number;
   readonly errors_per_client_max: number;
-  /** How long fencing took. This time is a part of manager_ms. Runs without fencing are left out. */
+  /**
+   * How long fencing took. This time is included in `manager_ms`, the cluster manager's share of the outage. Runs
+   * without fencing are left out.
+   */
   readonly fencing_ms?: Spread;
 }
 
 const leadMs = 3_000;
 /**
  * The delay between runs. After the failed host is restored, its etcd member needs time to catch up, and Pacemaker
- * needs time to probe its resources.
+ * needs time to probe the resources on that host.
  */
 const calmMs = 5_000;
 

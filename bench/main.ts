@@ -74,15 +74,15 @@ Options of \`routes\`
   --proxies N         number of proxies (1000); the benchmark also measures 10 and 100 proxies
   --puts N            how many times the primary changes (50)
   --kill ROLE         which etcd member is killed, and restarted later: follower or leader (follower). Killing the
-                      leader interrupts the watches on all members.
-  --seconds SECONDS   how long to measure the load while the primary does not change (20)
+                      leader interrupts the watches on all etcd members.
+  --seconds SECONDS   how long to measure resource usage while the primary does not change (20)
   The report contains:
   applied_ms          time from a change of the primary until PgBouncer used the new primary
   acked_ms            time from a change of the primary until the proxy's confirmation was in etcd
   missed              the larger of two counts: how often a proxy did not apply a change within 10 s, and how often a
                       proxy did not confirm a change within 10 s
   reordered           how often a proxy applied or confirmed an older change after a newer change
-  idle                the load while the primary does not change
+  idle                resource usage while the primary does not change
 
 Options of \`idle\`
   --settle SECONDS    how long to wait before the measurement (60)

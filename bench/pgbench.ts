@@ -80,7 +80,7 @@ export class Pgbench {
     return new Pgbench(child);
   }
 
-  /** pgbench reports once per second, so the last, incomplete second is not included. */
+  /** The totals so far. pgbench reports once per second, so the transactions of the current second are missing. */
   get counts(): PgbenchCounts {
     return { transactions: Math.round(this.#transactions), errors: this.#errors.length };
   }

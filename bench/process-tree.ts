@@ -27,7 +27,7 @@ export function parseStat(line: string): ProcessStat | undefined {
   // The name of the command is in parentheses. It may contain spaces and parentheses.
   const match = /^(\d+) \(.*\) \S (.*)$/s.exec(line.trim());
   const fields = match?.[2]?.split(' ').map(Number) ?? [];
-  // The fields have the same numbers as in proc(5). `fields` begins with field 4, the pid of the parent.
+  // `field()` takes a field number from proc(5). The array `fields` begins with field 4, the pid of the parent.
   const field = (number: number): number => fields[number - 4] ?? Number.NaN;
   const pid = Number(match?.[1]);
   const stat = {
@@ -43,7 +43,7 @@ export function parseStat(line: string): ProcessStat | undefined {
 
 /**
  * Adds up the memory and CPU time of a process and its descendants. Descendants in another Unix session are left out.
- * This excludes PostgreSQL, which runs independently of pgcm. The CPU time includes children that have exited: Linux
+ * This excludes PostgreSQL, which runs in a session of its own. The CPU time includes children that have exited: Linux
  * adds their CPU time to their parent, where we read it as `reaped`.
  */
 export function usageOf(root: number, stats: readonly ProcessStat[]): Usage | undefined {

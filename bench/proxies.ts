@@ -57,8 +57,8 @@ async function configsOf(playground: Playground, count: number): Promise<Proxies
 const maxComplaints = 10;
 
 /**
- * The most frequent problems, each with its count. Many proxies report the same problem, so each problem is listed
- * once.
+ * Returns the problems that the proxies reported most often. Identical messages from different proxies are merged into
+ * one line with a count.
  */
 export function complaintsIn(records: readonly ProxiesRecord[]): string[] {
   const counts = new Map<string, number>();

@@ -1,12 +1,13 @@
 /**
- * What the programs on the client host report to the benchmark, as one JSON object per line. All times come from
- * machineClock(). A route is the published address of the primary.
+ * The settings and output records of the benchmark's helper programs. Each program prints one JSON object per line. All
+ * timestamps are milliseconds on the machine's monotonic clock (see clock.ts). A route is the published address of the
+ * primary.
  */
 
 /** A statement that was acknowledged. */
 export interface Ack {
   readonly kind: 'ack';
-  /** Number of the client, starting at 0. It is unique across all PgBouncers. */
+  /** The index of the client, starting at 0. No two clients share an index, even if they use different PgBouncers. */
   readonly client: number;
   readonly id: number;
   readonly sent: number;
@@ -88,14 +89,14 @@ export interface ProxiesConfig {
   readonly endpoints: readonly string[];
   readonly masterKey: string;
   readonly seconds: number;
-  /** Also report each route that a proxy has applied. */
+  /** If true, the program also reports each route that a proxy has applied. */
   readonly tellApplied?: boolean;
 }
 
 export type ProxiesRecord =
   /** All proxies are registered and use the published route. */
   | { readonly kind: 'started'; readonly at: number }
-  /** The route is in the proxy's config file, and its PgBouncer uses it. */
+  /** The proxy has written the route to PgBouncer's config file, and PgBouncer has loaded that file. */
   | { readonly kind: 'applied'; readonly at: number; readonly proxy: string; readonly revision: number }
   /** A warning or an error in the log of a proxy. */
   | { readonly kind: 'complaint'; readonly at: number; readonly proxy: string; readonly text: string }

@@ -67,7 +67,7 @@ export function routeFigures({ proxies, puts, applied, acked, limitMs, rssMb }: 
 }
 
 interface Delays {
-  /** The delays of all routes that were not published in a burst. */
+  /** The delays in ms. Routes in a burst and missed routes are left out. */
   readonly single: readonly number[];
   readonly missed: number;
 }

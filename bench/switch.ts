@@ -1,6 +1,6 @@
 /**
  * Runs one switchover under load, and records what the clients see. The synchronous standby becomes the new primary. A
- * separate program, the prober, repeatedly checks whether this server accepts writes yet.
+ * separate program, the prober, repeatedly checks whether that standby accepts writes yet.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -29,12 +29,12 @@ export interface Spread {
 export interface SwitchOptions {
   /** Which hosts' PgBouncers the clients use, and how many clients there are. */
   readonly spread: readonly Spread[];
-  /** How long the clients write before `pgcm failover` starts and after it has ended. */
+  /** How long the clients write before `pgcm failover` starts. They write for just as long after it exits. */
   readonly leadMs: number;
   readonly format: 'json' | 'logfmt';
   /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
-  /** Starts an extra workload. It starts before the clients do, and stops after they have stopped. */
+  /** Starts an extra workload, which is started before the clients and stopped after them. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;
@@ -42,7 +42,7 @@ export interface SwitchOptions {
 
 export interface SwitchResult extends ClientsView {
   readonly before: Roles;
-  /** The nodes that accept writes after `pgcm failover` has ended. */
+  /** The nodes that accept writes after `pgcm failover` has exited. */
   readonly primaries: readonly string[];
   readonly command: FailoverRun;
   readonly targets: readonly Target[];

@@ -21,7 +21,7 @@ import { rateWarnings } from './under-load.js';
 
 export interface SwitchoverOptions {
   readonly runs: number;
-  /** The clients are spread over the PgBouncers of all Postgres nodes and application hosts. */
+  /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
   readonly clients: number;
   readonly breakdown: boolean;
   readonly print: (line: string) => void;

@@ -17,8 +17,8 @@ export interface ClientsView {
 /** The clients exit after this time if nobody has stopped them. */
 const longestSeconds = 300;
 /**
- * A client gives up on a statement after this time. The limit is longer than any switchover, so the full wait is always
- * measured. A hanging statement can delay stopLoad() by up to this time.
+ * A client gives up on a statement after this time. The limit is longer than any switchover, so the benchmark measures
+ * the full time that a client waits. A hanging statement can delay stopLoad() by up to this time.
  */
 const statementTimeoutMs = 60_000;
 /**

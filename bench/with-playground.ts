@@ -7,7 +7,7 @@ export interface PlaygroundChoice {
   readonly up?: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release'>;
   /** Use a playground that is up already, and keep it. */
   readonly running: boolean;
-  /** Keep the new playground if the work succeeds. */
+  /** Keep the new playground if the `work` callback succeeds. */
   readonly keep: boolean;
   readonly log: (line: string) => void;
   readonly signal: AbortSignal;

@@ -51,7 +51,7 @@ export class Cluster {
   /** Chooses addresses that no other demo uses, and starts nothing. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // A claim on addresses lasts only until the demo exits, so a cluster left running by --keep may still use them.
+    // An earlier demo with --keep released its claim on exit, but its cluster might still use these addresses.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);
@@ -130,7 +130,7 @@ export class Cluster {
     return this.#query({ ...this.pgbouncer, user: 'app', database: 'app' }, sql);
   }
 
-  /** Runs a query on this host, as a superuser. */
+  /** Runs a query on `host`, as a superuser. */
   #ask(host: DatabaseHost, sql: string): Promise<readonly Row[]> {
     const server = { host: this.#path(host), port: ports.postgres };
     return this.#query({ ...server, user: 'postgres', database: 'postgres' }, sql);
@@ -140,7 +140,7 @@ export class Cluster {
     return runWithDeadline('asking PostgreSQL', limitMs, this.#signal, () => query(config, sql));
   }
 
-  /** The PID of the postmaster on this host. */
+  /** The PID of the postmaster on `host`. */
   postmaster(host: DatabaseHost): number {
     return Number.parseInt(readFileSync(this.#path(host, 'data', 'postmaster.pid'), 'utf8'), 10);
   }
@@ -311,7 +311,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
     this.#start(host, pgcm[0], [pgcm[1], command, '--config-file', this.#path(host, 'config.toml')]);
   }
 
-  /** Starts a program that runs until the end of the demo. Its output is in NAME.log. */
+  /** Starts a program that runs until the end of the demo. Its output goes to `<name>.log`. */
   #start(name: string, file: string, args: readonly string[]): void {
     const output = openSync(this.#path(`${name}.log`), 'a');
     const child = spawn(file, args, {

@@ -17,7 +17,7 @@ installs nothing.
 
 Options
   --keep         keep the cluster, and show commands that you can try
-  --pacemaker    show a switchover of a cluster with Pacemaker instead; needs root. For its options, add --help
+  --pacemaker    show a switchover in a Pacemaker cluster instead; needs root. More options: --pacemaker --help
   --help         show this text
 
 Exit status

@@ -39,7 +39,7 @@ export async function isFree(address: string, port: number): Promise<boolean> {
   return server !== undefined;
 }
 
-/** Returns undefined if another program uses this port. */
+/** Opens a listening socket. Returns undefined if the port is in use. */
 function listen(address: string, port: number): Promise<Server | undefined> {
   const server = createServer();
   return new Promise((resolve) => {

@@ -33,7 +33,10 @@ export async function findPrograms(tell: (line: string) => void, signal: AbortSi
   throw new PlaygroundError(`the packages in ${unpacked} lack a program. Install ${packages.join(', ')}`);
 }
 
-/** Prefers installed programs. @returns undefined if a program is missing */
+/**
+ * Looks for each program on this machine first, then in the folder `unpacked`. @returns undefined if a program is
+ * missing
+ */
 function look(unpacked: string): Programs | undefined {
   const find = (paths: readonly string[]): string | undefined =>
     ['/', unpacked].flatMap((root) => paths.map((path) => join(root, path))).find((path) => existsSync(path));
@@ -65,7 +68,7 @@ async function download(folder: string, signal: AbortSignal): Promise<void> {
     const why = /^E: .*/m.exec(messageOf(error))?.[0] ?? messageOf(error);
     throw new PlaygroundError(
       `cannot download the packages ${packages.join(', ')}: ${why}\n` +
-        'Update the package lists, and start the demo again: sudo apt-get update',
+        'Run "sudo apt-get update", and then start the demo again',
     );
   } finally {
     rmSync(unfinished, { recursive: true });

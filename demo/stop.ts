@@ -31,8 +31,7 @@ for (const host of databaseHosts) {
   await killProcesses(join(folder, host, 'data'), limitMs, AbortSignal.timeout(limitMs));
 }
 rmSync(folder, { recursive: true });
-// If root started the demo, it may have been running from a temporary copy of the checkout
-// (scripts/lib/ordinary-user.mjs).
+// A demo that was started as root may have run from a temporary copy of the checkout (scripts/lib/ordinary-user.mjs).
 const code = packageFile();
 if (basename(code).startsWith('pgcm-copy-')) rmSync(code, { recursive: true });
 

@@ -15,7 +15,7 @@ import { ask, endWorld, requireWorld } from './world-process.js';
 export type { OtherSetup, UpOptions } from './up.js';
 export type { HostStatus, WorldStatus } from './protocol.js';
 
-/** Deadline for a request to the daemon that controls the hosts (world/main.ts). It allows time to boot a host. */
+/** Deadline for a request to the daemon that controls the hosts (world/main.ts). It is long enough to boot a host. */
 const controlTimeoutMs = 40_000;
 const execTimeoutMs = 30_000;
 
@@ -32,7 +32,7 @@ export class Playground {
   ) {}
 
   /**
-   * Create a playground and wait until its cluster works. After a failure, the playground is removed, unless
+   * Create a playground and wait until its cluster works. If that fails, the playground is removed, unless
    * `keepOnFailure` is set.
    */
   static async up(options: UpOptions = {}): Promise<Playground> {
@@ -92,8 +92,8 @@ export class Playground {
   }
 
   /**
-   * Switch a host on. Resolves as soon as the host's start script is running, without waiting for the services. Once
-   * they have all been started, status() reports `started` for this host.
+   * Switch a host on. Resolves as soon as the host's start script is running, without waiting for the host's services.
+   * Once the script has started them all, status() reports `started` for this host.
    */
   async start(host: string): Promise<void> {
     await this.ask({ command: 'start', host });

@@ -93,7 +93,8 @@ async function missingBouncers(playground: Playground, primary: HostStatus): Pro
       const result = await playground
         .exec(client.name, ['psql', '-XAtc', query, target], { timeoutMs: lookTimeoutMs })
         .catch(messageOf);
-      // psql timed out, for example because the proxy is holding clients until there is a primary.
+      // A string is an error message. For example, psql times out while the proxy holds clients until there is a
+      // primary.
       if (typeof result === 'string') return `${name}: ${result}`;
       if (result.status !== 0) return `${name}: ${lastLine(result)}`;
       const [server = '', recovering] = result.stdout.trim().split('|');

@@ -6,15 +6,15 @@ export interface InsideOptions {
   readonly stdio?: StdioOptions;
   /** Added to the environment of the command, which otherwise has only PATH, HOME, LANG and TERM. */
   readonly environment?: Readonly<Record<string, string>>;
-  /** Stay in the process group of the caller, so that Ctrl-C reaches the command. */
+  /** If true, the command stays in the caller's process group, so that Ctrl-C reaches it. */
   readonly foreground?: boolean;
 }
 
 /**
- * Start a command on a host, by entering the namespaces of the host's PID 1. This works without sshd or a similar
- * server.
+ * Starts a command on one of the playground's simulated hosts, by entering the namespaces of the host's PID 1. This
+ * works without sshd or a similar server.
  *
- * nsenter does not forward signals, so kill() on the returned process bypasses nsenter and signals the command
+ * nsenter does not forward signals. So this function overrides kill() on the returned process to signal the command
  * directly.
  * @param world the PID of the playground's init process, in the PID namespace of this machine
  * @param init the PID of the host's init process, in the PID namespace of the playground

@@ -18,7 +18,7 @@ import { endWorld } from './world-process.js';
 import { writeWorldConfig } from './world-config.js';
 import { chooseRelease } from './release.js';
 
-/** runInLayer() passes only these environment variables on to the command. Tests need them. */
+/** Of the caller's environment variables, runInLayer() passes on only these, which the tests need. */
 const handedOn = /^(CI|NODE_OPTIONS|FORCE_COLOR|NO_COLOR|TERM|PGCM_.*)$/;
 
 interface LayerUse {

@@ -29,7 +29,8 @@ import { releaseOfThisRoot, type Release } from './release.js';
  *     layers/KEY/upper     the files that apt-get changed
  *     layers/KEY/work/ID   a work folder for each running playground
  *     seeds/KEY/main       the data directory
- *     base                 the root file system that mmdebstrap created archives             downloaded .deb files
+ *     base                 the root file system that mmdebstrap created
+ *     archives             downloaded .deb files
  *     layer.log, seed.log  output of the last build
  *     building/            an unfinished build; no host uses it
  */
@@ -245,8 +246,8 @@ export function buildError(what: string, logFile: string): PlaygroundError {
 }
 
 function newBuildFolder({ cache, paths }: LayerRequest): string {
-  // This process holds the lock, so no other process builds now. Files in the folder `building` are from a build that
-  // was killed.
+  // This process holds the cache lock, so no other build is running. Any files in `building/` are left over from a
+  // build that was killed.
   rmSync(join(cache, 'building'), { recursive: true, force: true });
   const folder = join(cache, 'building', `${paths.name}-${randomBytes(4).toString('hex')}`);
   mkdirSync(folder, { recursive: true });
@@ -319,8 +320,8 @@ export function baseOf(layer: string): string {
 }
 
 /**
- * Delete old layers or seeds, except those that a playground is using. The newest layers and seeds stay, because
- * somebody may switch between branches with different packages.
+ * Delete old layers or seeds, except those that a playground is using. The newest few are also kept, because a
+ * developer might switch between Git branches that need different packages.
  */
 function removeOld(folder: string): void {
   const used = new Set(layerUsers().flatMap(({ directory }) => cacheFoldersOf(directory)));

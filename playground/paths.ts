@@ -69,7 +69,10 @@ export function cacheRoot(environment: NodeJS.ProcessEnv): string {
   return usableFolder('PGCM_PLAYGROUND_CACHE', environment, '/var/cache/pgcm-playground');
 }
 
-/** Overlay mount options use commas and colons as separators, so the path must not contain them. */
+/**
+ * Reads a folder path from an environment variable, and validates it. The path is used in overlayfs mount options,
+ * where commas and colons are separators.
+ */
 function usableFolder(variable: string, environment: NodeJS.ProcessEnv, preset: string): string {
   const folder = resolve(environment[variable] ?? preset);
   if (!/^\/[\w./+@-]+$/.test(folder)) {

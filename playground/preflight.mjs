@@ -71,7 +71,7 @@ function checkTools() {
     .map((tool) => `The program ${tool.name} is missing. Install it with: apt-get install ${tool.package}`);
 }
 
-/** `su` and cron do not put the sbin folders into PATH. */
+/** Returns PATH plus the sbin folders, which `su` and cron leave out. */
 function searchPath() {
   return [process.env.PATH ?? '', '/usr/sbin', '/sbin'].join(delimiter);
 }

@@ -15,7 +15,7 @@ export interface MarkedProcess {
 
 /**
  * These are the only programs to which the playground passes a marker. Other programs, such as an editor, can have the
- * same text in their arguments, but `down` must not kill them.
+ * same text in their arguments, but `npm run playground -- down` must not kill them.
  */
 const markedPrograms = new Set(['unshare', 'sh', 'flock']);
 
@@ -33,8 +33,8 @@ export function findMarked(marker?: string): MarkedProcess[] {
 }
 
 /**
- * Lists the running playgrounds and commands that use a layer (a cached set of installed Debian packages). Each has a
- * name and a state folder.
+ * Returns the name and state folder of everything that is using a layer (a cached set of installed Debian packages):
+ * running playgrounds, and commands that run inside a layer.
  */
 export function layerUsers(): { name: string; directory: string }[] {
   return findMarked()
@@ -73,9 +73,9 @@ function describe(pid: number): MarkedProcess | undefined {
 }
 
 /**
- * Kill every process with this marker and wait until all are gone.
+ * Kills every process with this marker and waits until all are gone.
  *
- * Kill the PID 1 of each namespace first. Its parent (`unshare`) then reaps it and exits. If a parent does not exit,
+ * PID 1 of each namespace is killed first. Its parent (`unshare`) then reaps it and exits. If a parent does not exit,
  * the loop kills it later. The loop also finds processes that are forked in the meantime, because they inherit the
  * marker.
  * @param keep PID of a process that must not be killed

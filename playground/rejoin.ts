@@ -26,7 +26,7 @@ const pollMs = 200;
  * Lets old primaries start again as standbys after a planned switchover. After a demotion, the stock agent leaves
  * PGSQL.lock on the old primary and refuses to start PostgreSQL until somebody deletes the file. Deleting the file is
  * safe after a planned switchover, because the new primary has all writes of the old primary. After an unplanned
- * failover, an administrator must first check that the new primary has all writes.
+ * failover, an administrator must check for missing writes before deleting the file.
  *
  * @returns the nodes on which the file was deleted
  */
@@ -47,7 +47,7 @@ export async function rejoin(playground: Playground): Promise<readonly string[]>
 }
 
 /**
- * Deletes the lock file and tells Pacemaker to start PostgreSQL on this node again.
+ * Deletes the lock file and tells Pacemaker to start PostgreSQL on the node `name` again.
  * @param via the node on which crm_resource runs
  */
 async function readmit(playground: Playground, name: string, via: string): Promise<void> {

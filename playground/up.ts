@@ -22,13 +22,12 @@ export interface UpOptions {
   readonly nodes?: number | undefined;
   /** The cluster manager. The default is 'pacemaker'. */
   readonly cluster?: ClusterName | undefined;
-  /** Number of application hosts. The range is 0 to 9 (default 1), or 1 to 9 with Patroni (default 2). */
+  /** Number of application hosts. The range is 0 to 9 (default 1). With Patroni, it is 1 to 9 (default 2). */
   readonly apps?: number | undefined;
   /** Whether a power loss discards unsynced writes ('losing') or not ('keeping', the default). */
   readonly disks?: DiskKind | undefined;
   /**
-   * How the cluster powers off a lost node. Only with Pacemaker. The default is 'playground', the power switch of the
-   * playground.
+   * How Pacemaker fences a lost node. The default, 'playground', uses the playground's simulated power switch.
    */
   readonly fencing?: FencingKind | undefined;
   /**
@@ -59,9 +58,9 @@ export interface UpOptions {
 
 /** What the hosts run instead of pgcm's cluster. Both paths are relative to the checkout. */
 export interface OtherSetup {
-  /** Start script. It replaces docker/node-start and gets the same environment variables. */
+  /** Start script. It replaces docker/node-start and runs with the same environment variables. */
   readonly start: string;
-  /** File that lists more Debian packages. They are installed in addition to those in docker/packages.txt. */
+  /** File that lists the Debian packages to install in addition to those in docker/packages.txt. */
   readonly packages: string;
 }
 
@@ -74,7 +73,7 @@ const pollMs = 250;
 const worldDeadlineMs = 60_000;
 const heartbeatMs = 10_000;
 
-/** @returns the paths of the new playground */
+/** Starts a playground, and returns the paths of its files and sockets. */
 export async function bringUp(
   options: UpOptions,
   attach: (paths: PlaygroundPaths) => Playground,
@@ -141,7 +140,7 @@ export async function bringUp(
   }
 }
 
-/** @throws PlaygroundError (exit status 2) */
+/** @throws PlaygroundError (exit status 2) unless `value` is an integer from `least` to `maxHosts` */
 function inRange(option: string, value: number, least: number): number {
   if (Number.isInteger(value) && value >= least && value <= maxHosts) return value;
   throw new PlaygroundError(`${option}: ${value} is not a whole number from ${least} to ${maxHosts}`, 2);

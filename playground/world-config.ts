@@ -14,8 +14,8 @@ export type FencingKind = 'playground' | 'none';
 export type PatroniSettings = Readonly<Record<string, string | number | boolean>>;
 
 /**
- * The settings of a playground. `playground up` writes them to world.json, and the daemon of the playground reads this
- * file when it starts. Commands that prune the package cache also read it, to see which folders are still in use.
+ * The settings of a playground. `playground up` writes them to world.json, which the playground's daemon reads at
+ * startup. Commands that prune the package cache also read world.json, to see which folders are still in use.
  */
 export interface WorldConfig {
   readonly name: string;
@@ -45,8 +45,8 @@ export interface WorldConfig {
   /** Used only with Patroni. */
   readonly patroni: PatroniSettings;
   /**
-   * The playground mounts the folder `layer` with overlayfs. This is the workdir of that overlay. It must be on the
-   * same file system as `layer`, and no other mount may use it.
+   * The workdir for the overlayfs mount of the folder `layer`. It must be on the same file system as `layer`, and no
+   * other mount may use it.
    */
   readonly layerWork: string;
   readonly disks: DiskKind;

@@ -21,8 +21,8 @@ import { endMarked, findWorld, layerUsers } from './processes.js';
 import { readWorldConfig, type WorldConfig, writeWorldConfig } from './world-config.js';
 
 /**
- * Starts and stops the "world" of a playground, and sends requests to it. The world is the set of namespaces that
- * contain all hosts. A daemon inside the world (world/main.ts) switches the hosts on and off.
+ * Starts and stops the "world" of a playground, and sends requests to it. The world is the set of Linux namespaces in
+ * which all simulated hosts run. A daemon inside the world (world/main.ts) switches the hosts on and off.
  */
 
 const namespaces = ['--mount', '--pid', '--net', '--uts', '--ipc', '--fork', '--mount-proc'];
@@ -31,7 +31,7 @@ const endDeadlineMs = 30_000;
 /** Start the world in the background. It outlives this process, and runs until endWorld() kills it. */
 export function startWorld(paths: PlaygroundPaths, config: WorldConfig): void {
   makePrivate(paths.world);
-  // Write the configuration file first. Without it, endWorld() could not find and delete the folder `layerWork`.
+  // Write the configuration file first. endWorld() needs it to find and delete `layerWork` (an overlayfs workdir).
   writeWorldConfig(paths.config, config);
   mkdirSync(config.layerWork, { recursive: true });
   const log = openSync(join(paths.logs, 'world.log'), 'a');

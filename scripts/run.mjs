@@ -19,7 +19,7 @@ has changed since the last run.
   machine        checks whether this machine can run a cluster, and lists what is missing
   dependencies   installs the npm packages (npm ci)
   build          compiles the TypeScript code (tsc)
-  packages       installs Debian packages into a folder of their own; the packages of this machine stay as they are
+  packages       installs Debian packages into a separate folder; the packages of this machine stay as they are
 
 Commands (add -- --help for their options)
   demo           starts a cluster, moves and kills its primary while clients write, and shows what the clients noticed.
@@ -29,7 +29,7 @@ Commands (add -- --help for their options)
   model          checks the rules for promotions: simulates a small cluster, and tries every order of events, up to a
                  maximum number of steps
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
-  test:faults    kills or freezes each part of the cluster in each step of a switchover, and checks the result
+  test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package
   test           runs tests. Without arguments: lint, the unit tests, the model, and the most important tests against
                  the real PostgreSQL, PgBouncer, etcd and Pacemaker

@@ -3,7 +3,10 @@ import type { Output } from './cli/context.js';
 import { run } from './cli/run.js';
 import { abortOnSignals } from './util/interrupt.js';
 
-/** The program that reads stdout or stderr can exit at any time. That must not interrupt a switchover. */
+/**
+ * Wraps stdout or stderr so that a write error does not crash pgcm. A switchover must continue even if the program that
+ * reads the output exits.
+ */
 function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
   const out: Output & { failure?: Error } = {
     write: (text) => void stream.write(text),

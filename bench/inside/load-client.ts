@@ -19,14 +19,14 @@ const choosing: ClientConfig = {
 };
 
 /**
- * One benchmark client. It makes autocommit inserts at a fixed pace over one connection, one at a time. It never
+ * One benchmark client. It runs one autocommit insert at a time, at a fixed rate, over a single connection. It never
  * retries a failed insert. Failed statements, lost connections and failed attempts to connect are recorded as failures.
  * After an ERROR from the server, the client keeps its connection. After any other failure, it connects again.
  */
 export class LoadClient {
   #connection: Client | undefined;
   #inFlight = false;
-  /** Set if the connection was lost while a statement was running. */
+  /** The connection error, if the connection was lost while a statement was running. */
   #lostMeanwhile: Error | undefined;
   /**
    * The last warning for the current statement. If a commit is cancelled while it waits for the synchronous standby,
@@ -137,7 +137,7 @@ export class LoadClient {
 
   #discard(connection: Client): void {
     if (this.#connection === connection) this.#connection = undefined;
-    // Do not wait, because a hanging server never answers.
+    // Do not wait for the connection to close, because a hung server never answers.
     void connection.end().catch(() => undefined);
   }
 

@@ -28,7 +28,7 @@ import { etcdOptions, followed, warningsOnly } from './simulated-proxy.js';
  */
 export interface IdleCost {
   readonly seconds: number;
-  /** The number of writes to etcd. Each write counts once, although every member applies it. */
+  /** The number of writes to etcd. Each write counts once, although every etcd member applies it. */
   readonly etcd_puts: number;
   readonly lease_renewals_per_s: number;
   readonly watch_messages_per_s: number;

@@ -18,7 +18,7 @@ import { SimulatedBouncer } from './simulated-bouncer.js';
 const template =
   '[databases]\napp = host={{.Host}} port=5432 dbname=app\n\n[pgbouncer]\nlisten_port = 6432\n';
 
-/** The default values of `pgcm proxy`. */
+/** These timeouts and intervals are the defaults of `pgcm proxy`. */
 const etcdTimes = { timeout: 3_000, dialTimeout: 3_000, keepAliveTime: 30_000, keepAliveTimeout: 5_000 };
 export const followed = { pollInterval: 60_000, getTimeout: etcdTimes.timeout };
 const bouncerTimeout = 5_000;

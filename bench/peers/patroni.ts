@@ -24,7 +24,7 @@ const times = {
   documented: { ttl: 30, loop_wait: 10, retry_timeout: 10 },
   tuned: { ttl: 20, loop_wait: 1, retry_timeout: 3 },
 } as const;
-/** Members read new settings once per loop (loop_wait). */
+/** How long new settings take to reach all members. Patroni rereads them every loop_wait seconds. */
 const settingsTakeMs = times.documented.loop_wait * 1_000 + 1_000;
 const beginsWithinMs = 120_000;
 const settlesWithinMs = 90_000;

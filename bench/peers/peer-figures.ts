@@ -1,4 +1,4 @@
-/** Calculates the results of one cluster manager from the observations of the clients. Pure functions. */
+/** Calculates the benchmark results for one cluster manager from what the clients recorded. Pure functions. */
 import {
   longestGap,
   longestWait,

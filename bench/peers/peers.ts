@@ -46,7 +46,9 @@ const maxAttempts = 3;
 const retryMs = 5_000;
 const sharedPackages = ['postgresql-VERSION'];
 
-/** Measures one cluster after the other, so that each has the whole machine. Prints the table at the end. */
+/**
+ * Measures one cluster after the other, so that each has the whole machine. Prints a table of the results at the end.
+ */
 export async function benchPeers(options: PeersOptions): Promise<PeersReport> {
   const { event, clients, only, print } = options;
   const results: Results[] = [];
@@ -128,7 +130,7 @@ async function observeWithRetries(
 /**
  * The versions of Node.js and of these Debian packages on the hosts. In a package name, VERSION stands for the
  * PostgreSQL version.
- * @throws if a program is not installed
+ * @throws if Node.js or one of the packages is not installed
  */
 async function versionsOf(
   playground: Playground,

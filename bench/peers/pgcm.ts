@@ -15,8 +15,8 @@ const rejoinMs = 20_000;
 const refused = 3;
 
 /**
- * Describes one setup of pgcm for the benchmark that compares it with other tools: pgcm alone, with Patroni, or with
- * Pacemaker.
+ * Describes one setup of pgcm (native, with Patroni, or with Pacemaker) for the benchmark that compares pgcm with other
+ * tools.
  */
 export function pgcm(
   manager: Pick<Contender, 'name' | 'up' | 'packages'> & { readonly key: string; readonly title: string },

@@ -14,8 +14,8 @@ export async function primaryOf(playground: Playground): Promise<HostStatus> {
 }
 
 /**
- * Checks that all other nodes stream from the primary, and that at least one of them is synchronous. Returns what is
- * still missing, worded to follow "waiting for", or undefined if both are true.
+ * Checks that all other nodes stream from the primary, and that at least one of them is synchronous. If so, returns
+ * undefined. Otherwise, returns what is missing, as text that completes the message "waiting for ...".
  */
 export async function missingReplication(playground: Playground): Promise<Missing> {
   const primary = await primaryOf(playground);

@@ -41,7 +41,10 @@ export async function obeyForHosts(hosts: Hosts, { command, positionals }: Argum
       await hosts[command](host);
       return 0;
     default:
-      throw new PlaygroundError(`'${command}' does not work with Debian hosts`, 2);
+      throw new PlaygroundError(
+        `'${command}' does not work in a playground started with --installed or --empty`,
+        2,
+      );
   }
 }
 

@@ -12,13 +12,13 @@ Commands (NODE is the name of a host, for example pg01 or client01)
   psql NODE [ARGS...]  run psql as the user postgres on a Postgres node
   kill NODE            cut the power of a host; the host stops at once and closes no connections
   start NODE           switch a host on again, with the data on its disk
-  cut NODE             unplug the network cable of a host; with Pacemaker, a Postgres node is then fenced, which
+  cut NODE             unplug the network cable of a host; if it is a Pacemaker node, it is then fenced, which
                        means that its power is switched off
   heal NODE            plug the network cable of a host back in; a host that was powered off still needs \`start\`
   fencing ok|fail      'fail' breaks the fencing device, so that Pacemaker cannot power off a node;
                        'ok' repairs the device
-  layer ensure         install the Debian packages of the hosts into the package cache, unless they are there already
-  layer exec -- CMD    run a command with these packages in a temporary root folder, without a network
+  layer ensure         install the Debian packages that the hosts need into the package cache, if they are missing
+  layer exec -- CMD    run a command in a temporary root file system with the cached packages, without a network
   purge                like \`down\`, and also delete the cached packages
 
 Options (default values are in parentheses)
@@ -38,7 +38,7 @@ Options of \`up\`
   --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. synchronous_mode=false turns on
                        asynchronous replication. You can use this option several times.
   --release NAME       Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
-  --installed          boot real Debian hosts with systemd, and install pgcm there with the commands of its README. This
+  --installed          boot real Debian hosts with systemd, and install pgcm there as described in README.md. This
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
   --empty              like --installed, but do not install pgcm. The package is at /root/pgcm.deb.
   --timeout SECONDS    how long to wait until the cluster works (180)

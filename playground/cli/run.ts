@@ -177,7 +177,7 @@ interface Preflight {
   readonly checks: () => string[];
 }
 
-/** @throws PlaygroundError that lists everything this machine lacks */
+/** Checks that this machine can run a playground. If not, throws a PlaygroundError that lists what is missing. */
 async function preflight(): Promise<void> {
   const file = pathToFileURL(join(repository, 'playground', 'preflight.mjs'));
   const { checks } = (await import(file.href)) as Preflight;

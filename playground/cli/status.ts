@@ -19,14 +19,14 @@ export async function printStatus(playground: Playground, json: boolean): Promis
   else if (!cluster.quorum) console.log('  the cluster has no quorum');
   if (!world.fencingWorks)
     console.log(
-      '  the power switch is broken: `fencing fail` has disabled this fencing device. Run `fencing ok` to repair it.',
+      '  the fencing device was disabled with the command `fencing fail`. Run `fencing ok` to enable it again.',
     );
   return 0;
 }
 
 /**
  * Asks one Postgres node after another for the state of the cluster, until a node with quorum answers. If no node has
- * quorum, returns the first answer that is not empty.
+ * quorum, returns the first answer that lists an online node.
  */
 async function lookFromAnyNode(
   playground: Playground,

@@ -6,13 +6,13 @@ import type { HostStatus } from '../protocol.js';
 export interface ClusterKind {
   /** The default number of application hosts in a playground. */
   readonly apps: number;
-  /** Whether the cluster fences: before it promotes another node, it powers off a primary that it cannot reach. */
+  /** Whether the cluster uses fencing, which powers off an unreachable primary before another node is promoted. */
   readonly fences: boolean;
   /** Where pgcm's daemons run. There is a PgBouncer beside each proxy. */
   readonly daemons: Readonly<Record<DaemonName, readonly HostKind[]>>;
   /**
-   * Asks the cluster manager on this node for the state of the cluster. If the cluster manager does not answer, the
-   * result has no quorum and no nodes.
+   * Asks the cluster manager on `node` for the state of the cluster. If the cluster manager does not answer, the result
+   * has no quorum and no nodes.
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**

@@ -4,8 +4,8 @@ import { pacemaker } from './pacemaker.js';
 import { patroni } from './patroni.js';
 
 /**
- * All kinds of clusters. For a new kind of cluster, also add its services to docker/services.toml, and its boot steps
- * to docker/node-start.
+ * The kinds of clusters that the playground can run. If you add a kind here, also add its services to
+ * docker/services.toml, and its boot steps to docker/node-start.
  */
 export const clusterKinds = { pacemaker, patroni, native } as const satisfies Readonly<
   Record<string, ClusterKind>

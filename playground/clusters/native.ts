@@ -48,7 +48,7 @@ interface EntitlementRecord {
   readonly entitled: Readonly<Record<string, string>>;
 }
 
-/** @param text etcd's answer to `question`. An invalid answer is treated as a cluster with no quorum and no nodes. */
+/** Parses etcd's answer to `question`. An invalid answer is treated as a cluster with no quorum and no nodes. */
 export function readNative(text: string): ClusterView {
   const [reported = [], [entitlement] = []] = (
     (parseObject(text) as EtcdAnswer | undefined)?.responses ?? []

@@ -28,8 +28,8 @@ interface PatroniMember {
 }
 
 /**
- * @param text Patroni's answers to GET /cluster and GET /config, each on one line. If the text is not JSON, the result
- * has no quorum and no nodes.
+ * Parses Patroni's responses to GET /cluster and GET /config, one per line. If the text is not JSON, returns a cluster
+ * with no quorum and no nodes.
  */
 export function readPatroni(text: string): ClusterView {
   const [cluster, config] = text.split('\n').map(parseObject);

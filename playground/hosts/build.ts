@@ -12,7 +12,10 @@ const recipe = 1;
 const packages = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'];
 
 const deadlineMs = 30 * 60_000;
-/** How many builds stay in the cache for each release. Another playground may still use the previous build. */
+/**
+ * How many builds stay in the cache for each Debian release. The previous build is kept because another playground
+ * might still be using it.
+ */
 const kept = 2;
 
 export interface BuildRequest {

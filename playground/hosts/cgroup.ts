@@ -22,7 +22,7 @@ export function newCgroup(paths: PlaygroundPaths): string {
 export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
   if (!existsSync(fileOf(paths))) return;
   const commands = [
-    // On some machines, cgroup v2 is mounted at another path, or not at all.
+    // Not every machine has cgroup v2 mounted at /sys/fs/cgroup.
     'mount -t cgroup2 cgroup2 /sys/fs/cgroup',
     'cd "/sys/fs/cgroup/$0" || exit 0',
     // After the last process has exited, the kernel needs a moment to mark the group as empty.

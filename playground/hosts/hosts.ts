@@ -66,7 +66,7 @@ export class Hosts {
   /** Connects to hosts that another process has created. */
   static attach(name: string, environment: NodeJS.ProcessEnv = process.env): Hosts {
     const found = Hosts.find(name, environment);
-    if (found === undefined) throw new PlaygroundError(`there are no hosts with the name '${name}'`);
+    if (found === undefined) throw new PlaygroundError(`there is no set of hosts named '${name}'`);
     return found;
   }
 
@@ -77,7 +77,7 @@ export class Hosts {
   }
 
   /**
-   * Creates a host, and waits until it has booted. The address is in the network 10.0.0.0/24.
+   * Creates a host, and waits until it has booted. The address must be in the network 10.0.0.0/24.
    * @param original an existing host whose disk is copied. By default, the new host is a fresh Debian installation.
    */
   async up(host: string, address: string, original?: string): Promise<void> {
@@ -100,7 +100,7 @@ export class Hosts {
     throw new PlaygroundError(`${host}: '${command}' exited with status ${status}:\n${stdout}${stderr}`);
   }
 
-  /** Starts a command that uses the terminal of this process. */
+  /** Starts a command on the host, attached to this process's terminal. */
   spawn(host: string, argv: readonly string[]): ChildProcess {
     const stream = process.stdin.isTTY && process.stdout.isTTY ? '--pty' : '--pipe';
     const args = this.entrance(host, 'run', stream, '--wait', ...argv.map(withoutVariables));
@@ -160,7 +160,9 @@ function shell(command: string): readonly string[] {
   return ['bash', '-c', withoutVariables(command)];
 }
 
-/** systemd-run replaces variables such as $HOME before the program sees them, unless the dollar sign is doubled. */
+/**
+ * Doubles each dollar sign. Otherwise, systemd-run would expand variables such as $HOME before the program sees them.
+ */
 function withoutVariables(arg: string): string {
   return arg.replaceAll('$', '$$$$');
 }

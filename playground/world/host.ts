@@ -30,8 +30,8 @@ interface Running {
 const bootDeadlineMs = 30_000;
 
 /**
- * One simulated host, with its disk, power and network cable. Its files survive a power loss. With `disks: 'losing'`,
- * unsynced writes are lost.
+ * One simulated host, with its disk, power and network cable. By default, all writes survive a power loss. With `disks:
+ * 'losing'`, unsynced writes are lost.
  */
 export class Host {
   private state: State = { power: 'off', reason: 'not started yet', since: new Date() };
@@ -51,8 +51,8 @@ export class Host {
   }
 
   /**
-   * The disk is an overlay on top of the Debian packages that all hosts share. It is mounted outside of the host's own
-   * namespaces, so it stays mounted after the host's processes exit.
+   * Creates the host's disk as an overlay on top of the Debian packages that all hosts share. The disk is mounted
+   * outside of the host's own namespaces, so it stays mounted after the host's processes exit.
    */
   async makeDisk(layerRoot: string): Promise<void> {
     const folder = join(this.config.world, 'hosts', this.plan.name);
@@ -88,7 +88,10 @@ export class Host {
     for (const one of this.disks) await one.make();
   }
 
-  /** Removes the old file first, because it may be a symbolic link that points outside the host's root folder. */
+  /**
+   * Writes a file. Removes the old one first, because it may be a symbolic link that points outside the host's root
+   * folder.
+   */
   private replace(file: string, text: string): void {
     rmSync(file, { force: true });
     writeFileSync(file, text);
@@ -155,7 +158,7 @@ export class Host {
     this.fenced = true;
   }
 
-  /** An unplugged cable stays unplugged when the host is switched off and on. */
+  /** Connects or disconnects the network cable. The state of the cable survives a power cycle. */
   setCable(cable: HostStatus['cable']): Promise<void> {
     return this.inTurn(async () => {
       if (this.state.power === 'on') await setPort(this.plan.name, cable === 'plugged');

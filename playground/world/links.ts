@@ -1,8 +1,8 @@
 import { runChecked, run } from '../exec.js';
 
 /**
- * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. The switch is in the
- * playground's outer network namespace, not in that of a host.
+ * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. Each host has its own
+ * network namespace, and the switch is in a separate one.
  */
 
 const bridge = 'switch0';
@@ -26,8 +26,8 @@ export async function plugIn(host: string, address: string, pid: number, connect
 }
 
 /**
- * Like a real machine, a host keeps its MAC address when it boots. Otherwise, the ARP caches of the other hosts would
- * be wrong for up to 45 s.
+ * Derives the MAC address from the IP address, so that a host keeps it across reboots. Otherwise, the ARP caches of the
+ * other hosts would be wrong for up to 45 s.
  */
 function macOf(address: string): string {
   const bytes = address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'));

@@ -51,7 +51,10 @@ export class LosingDisk {
     this.mounted = true;
   }
 
-  /** Does nothing if the disk is still mounted, for example after the host shut itself down. */
+  /**
+   * Mounts the disk again after drop(). Does nothing if the disk is still mounted, for example after the host shut
+   * itself down.
+   */
   async mount(): Promise<void> {
     if (this.mounted) return;
     const { image, mountPoint } = this.plan;
@@ -61,7 +64,7 @@ export class LosingDisk {
     this.mounted = true;
   }
 
-  /** Discard everything that was not synced, as in a power loss. Kill the host's processes first. */
+  /** Discards everything that was not synced, as in a power loss. The caller must kill the host's processes first. */
   async drop(): Promise<void> {
     if (!this.mounted) return;
     const { mountPoint, folders } = this.plan;

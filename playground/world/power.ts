@@ -16,7 +16,7 @@ export class PowerSwitch {
 
   constructor(private readonly hosts: ReadonlyMap<string, Host>) {}
 
-  /** @param path of the Unix socket, in a folder that every host can see */
+  /** @param path where to create the Unix socket. Every host must be able to access this path. */
   listen(path: string): Promise<void> {
     const server = createServer((socket) => this.serve(socket));
     return new Promise((resolve, reject) => {

@@ -10,9 +10,9 @@ import { makeSwitch } from './links.js';
 import { PowerSwitch } from './power.js';
 
 /**
- * All hosts of a playground, and what they share: the network, the power switch, and the "layer" (a folder with the
- * installed Debian packages). This class runs in the playground's outer Linux namespaces, from which the hosts are
- * started.
+ * All hosts of a playground, and what they share: the network, a simulated power switch for fencing, and the "layer" (a
+ * folder with the installed Debian packages). The playground has its own Linux namespaces, and so does each host inside
+ * it. This class runs in those of the playground.
  */
 export class World {
   readonly power: PowerSwitch;
@@ -68,8 +68,8 @@ export class World {
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
     // The layer is mounted as the overlayfs upperdir, although nothing writes to it. It cannot be a second lowerdir:
-    // the first one may be `/`, and the kernel refuses nested lowerdirs. `index=off` lets several playgrounds mount the
-    // same upperdir.
+    // the first lowerdir may be `/`, which contains the layer, and the kernel refuses nested lowerdirs. `index=off`
+    // lets several playgrounds mount the same upperdir.
     const options = `lowerdir=${baseOf(layer)},upperdir=${join(layer, 'upper')},workdir=${layerWork},index=off`;
     await this.mount('overlay', options, layerRoot);
     for (const host of this.hosts.values()) await host.makeDisk(layerRoot);

@@ -10,7 +10,7 @@ export function code(text: string): string {
   return `\`${text}\``;
 }
 
-/** A vertical bar would end the table cell, even between backticks. */
+/** Escapes each `|`, which would otherwise end a table cell, even between backticks. */
 export function escapeBars(text: string): string {
   return text.replaceAll('|', '\\|');
 }

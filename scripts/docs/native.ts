@@ -3,7 +3,7 @@ import { replaceGenerated, table } from './markdown.js';
 
 /** The English text for each condition in `decisions`, the rules by which `pgcm supervise` runs PostgreSQL. */
 const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => string } = {
-  maintenance: () => 'maintenance is on',
+  maintenance: () => 'maintenance mode is on',
   record: ([state]) =>
     state === 'unreadable'
       ? 'etcd does not answer'
@@ -18,7 +18,7 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
   stream: ([state]) =>
     state === 'differs'
       ? 'this member has WAL that the primary never had'
-      : 'this member is set to stream from a member that is not the primary',
+      : 'this member is configured to stream from a member that is not the primary',
   isPromotable: ([yes]) => `this member ${yes === true ? 'has all' : 'may lack'} acknowledged commits`,
   isClaimed: () => 'a promotion has begun, and may still succeed',
   isRequested: () => 'a switchover to this member is requested',

@@ -33,7 +33,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/failover/request',
     about:
       'With this key, `pgcm failover` asks every proxy to pause its clients, and later to let them continue. The key has the ' +
-      'same lease as the failover lock. So the key disappears after `pgcm failover` exits, even if it was killed.',
+      'same lease as the failover lock. So the key disappears even if `pgcm failover` is killed.',
     record: pauseRequest,
   },
   {
@@ -47,7 +47,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A proxy that has registered at least once',
     where: '/pgcm/proxies-seen/ID',
     about:
-      'Each `pgcm proxy` also writes this key when it registers. The key stays after the proxy exits, so that pgcm can report a ' +
+      'Each `pgcm proxy` writes this second key when it registers in etcd. The key stays after the proxy exits, so that pgcm can report a ' +
       'proxy that has disappeared. `pgcm cleanup --forget-proxy ID` deletes the key.',
     record: seenProxy,
   },
@@ -55,7 +55,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A member',
     where: '/pgcm/cluster/members/NAME',
     about:
-      'This key and the next two are used in a native cluster, and with the resource agent of pgcm. Each member writes its own key when it joins. The key ' +
+      'This key and the next two are used in native clusters, and in Pacemaker clusters with the pgcm resource agent. Each member writes its own key when it joins. The key ' +
       'stays when the member is down. To remove a member for good, run `pgcm leave` on its host. If the host is lost, run ' +
       '`pgcm remove NODE` on another member.',
     record: listedMember,
@@ -78,9 +78,9 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The topology',
     where: '/pgcm/topology',
     about:
-      '`pgcm supervise` writes this key when a field changes. If the primary changes, the same transaction also writes the ' +
-      'address of the primary. `pgcm supervise` never overwrites a topology with an older one. It compares the system ' +
-      'identifiers first and then the timelines: the lower number is the older one. If both ' +
+      'The topology describes the primary and its standbys. `pgcm supervise` writes this key when a field changes. If the primary changes, the same transaction also writes the ' +
+      'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. To tell which is older, it compares the system ' +
+      'identifiers first and then the timelines: a lower number means older. If both ' +
       'are equal and the two topologies name different working primaries, the stored topology is kept. To publish an ' +
       'older topology on purpose, for example after you have restored PostgreSQL from a backup, delete this key.',
     record: topology,
@@ -89,9 +89,9 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
-      'This key is used in a native cluster, and with the resource agent of pgcm. A standby writes it just before its promotion. At other times, `pgcm supervise` on the node of the primary writes ' +
+      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes it just before its promotion. At other times, `pgcm supervise` on the node of the primary writes ' +
       'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
-      'this key by hand. Without this key, no member is promoted. If the key is lost, create a new record with `pgcm adopt`.',
+      'this key by hand. Without this key, no member is promoted. If the key is lost, recreate it with `pgcm adopt`.',
     record: entitlement,
   },
   {
@@ -137,7 +137,7 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
 - pgcm checks every record that it reads. If a record does not match this description, pgcm does not use the record, and
   reports its key.
 - pgcm ignores fields that are not described here, so that later versions of pgcm can add fields.
-- etcd revisions are decimal strings, because they may be larger than 2^53. Durations are numbers of milliseconds, and their
+- etcd revisions are decimal strings, because they may be larger than 2^53. Durations are in milliseconds, and their field
   names end in \`_ms\`. Timestamps are in RFC 3339 format, and are informational only.
 - Strings and lists that are too long are truncated.
 

@@ -8,8 +8,8 @@ import { runProgram } from './program.mjs';
 const nobody = 65534;
 
 /**
- * Runs a program of this project in this terminal, but not as root, because PostgreSQL refuses to run as root. If this
- * process is root, the program runs as the user who called sudo, or else as the user `nobody`.
+ * Runs one of this project's programs, such as the demo, in the foreground as an unprivileged user. PostgreSQL refuses
+ * to run as root. If this process is root, the program runs as the user who called sudo, or else as the user `nobody`.
  * @returns the program's exit status, as a shell would report it
  */
 export async function runAsOrdinaryUser(name, args) {
@@ -22,7 +22,7 @@ export async function runAsOrdinaryUser(name, args) {
   if (spawnSync(process.execPath, [compiled(name), '--help'], options).status === 0) {
     return runProgram(compiled(name), args, options);
   }
-  // The trial run failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So give the
+  // Even --help failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So give the
   // user a copy.
   const copy = mkdtempSync(join(home, 'pgcm-copy-'));
   const parts = ['dist', 'node_modules', 'proto', 'templates', 'package.json'].map((part) =>

@@ -17,7 +17,7 @@ import { say, timed } from './say.mjs';
 
 const sources = ['src', 'scripts', 'playground', 'bench', 'demo', 'test'];
 
-/** @param loud also print a line for each step that is skipped */
+/** Installs the npm packages and compiles the code. If `loud` is true, skipped steps are reported too. */
 export function prepare(loud) {
   withLock(
     () => say('waiting until another command has finished preparing this checkout'),
@@ -59,7 +59,7 @@ function build(loud) {
   }
   timed('build', () => {
     rmSync(stamp, { force: true });
-    // tsc skips files that have not changed. If somebody deleted compiled files, tsc must write all files again.
+    // tsc skips unchanged source files even if their output has been deleted. Force a full build in that case.
     if (typescript.some((file) => !existsSync(outputOf(file)))) {
       rmSync(inRepository('dist', '.tsbuildinfo'), { force: true });
     }

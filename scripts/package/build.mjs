@@ -99,9 +99,9 @@ function build(deb, { architecture, cache, version, texts, nodeVersion }) {
   addDocuments(root, { version, date, parts, texts });
   addControl(root, { version, architecture });
   setModes(root);
-  // All files get this date. So the same commit always gives the same package.
+  // All files get the date of the last commit, which makes the build reproducible.
   const environment = { SOURCE_DATE_EPOCH: String(date.getTime() / 1000) };
-  // lintian allows only xz and gzip. Higher levels of xz save 6 MB at most, and need up to six times as long.
+  // lintian allows only xz and gzip. Compression levels above -z0 save at most 6 MB, and take up to six times as long.
   run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, deb], environment);
 }
 

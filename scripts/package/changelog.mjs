@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { inRepository } from '../lib/checkout.mjs';
 
-/** Uses the first section of CHANGELOG.md, whatever its title. Before a release, the title is "Unreleased". */
+/** Converts only the first section of CHANGELOG.md. Its title (a version or "Unreleased") is ignored. */
 export function changelog({ version, maintainer, date, wrap }) {
   const [, newest = ''] = readFileSync(inRepository('CHANGELOG.md'), 'utf8').split(/^## .*\n/m);
   // Put each list item, title and paragraph on a single line.

@@ -10,7 +10,8 @@ function valueOf(name: OptionName): Value {
   const { label } = declaration(name).kind;
   if (label === '') return { kind: 'none' };
   if (label === 'PATH') return { kind: 'file' };
-  // If an option has a fixed set of values, its label lists them, for example primary|replica.
+  // If an option has a fixed set of values, `label` (the placeholder in the help text) lists them, for example
+  // `primary|replica`.
   return /^[a-z|-]+$/.test(label) ? { kind: 'words', words: label.replaceAll('|', ' ') } : { kind: 'other' };
 }
 
@@ -122,7 +123,7 @@ complete -c pgcm -l help -d 'show the help'
 `;
 }
 
-/** The first sentence of the description. */
+/** The first sentence of an option's help text. */
 function summaryOf(name: OptionName): string {
   return declaration(name).explain.replace(/\.\s[\s\S]*|\.$/, '');
 }

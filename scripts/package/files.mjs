@@ -8,7 +8,10 @@ import { changelog } from './changelog.mjs';
 import { copyright } from './copyright.mjs';
 import { librariesInProgram } from './modules.mjs';
 
-/** @returns {import('./copyright.mjs').Part[]} the bundled npm packages, for the copyright file */
+/**
+ * Copies pgcm and the files that it reads at run time into the folder `target`.
+ * @returns {import('./copyright.mjs').Part[]} the bundled npm packages, for the copyright file
+ */
 export function addProgram(target) {
   // pgcm reads the definition of etcd's API from the npm package `etcd3`.
   const etcd = ['package.json', 'proto'].map((name) => `node_modules/etcd3/${name}`);

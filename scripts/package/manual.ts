@@ -58,8 +58,8 @@ function optionParagraph(name: OptionName): readonly string[] {
 }
 
 /**
- * Text between backticks becomes bold. A dot or quote at the start of a line is escaped, because roff would read that
- * line as a command.
+ * Converts text to roff. Text between backticks becomes bold. A dot or quote at the start of a line is escaped, because
+ * roff would read that line as a command.
  */
 function roff(text: string): string {
   return text

@@ -1,4 +1,4 @@
-// Lists pgcm's runtime dependencies from npm.
+// Lists the npm packages that pgcm needs at runtime.
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { filesBelow, inRepository } from '../lib/checkout.mjs';

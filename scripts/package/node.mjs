@@ -1,5 +1,5 @@
-// pgcm's Debian package includes its own Node.js. It comes from conda-forge, because Debian 12 and Ubuntu 24.04 have
-// only Node.js 18.
+// pgcm's Debian package includes its own Node.js. This Node.js comes from conda-forge, because Debian 12 and Ubuntu
+// 24.04 have only Node.js 18.
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { filesBelow } from '../lib/checkout.mjs';

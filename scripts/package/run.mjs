@@ -12,7 +12,7 @@ const installation = {
 /**
  * Runs a program, and waits until it exits.
  * @param environment additional environment variables
- * @returns what it printed
+ * @returns the program's stdout
  */
 export function run(program, args, environment = {}) {
   const result = spawnSync(program, args, {
@@ -22,7 +22,7 @@ export function run(program, args, environment = {}) {
   });
   if (result.error?.code === 'ENOENT') {
     throw new Problem(
-      `this needs the program ${program}. To install it: ${installation[program] ?? 'apt install dpkg'}`,
+      `building the package needs the program ${program}. To install it: ${installation[program] ?? 'apt install dpkg'}`,
     );
   }
   if (result.error !== undefined) throw new Problem(`cannot start ${program}: ${result.error.message}`);

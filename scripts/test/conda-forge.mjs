@@ -4,8 +4,8 @@ import { Problem } from '../lib/problem.mjs';
 import { say } from '../lib/say.mjs';
 
 /**
- * Installs a major version, unless it is in the cache of the playground.
- * @returns the folder of the program, or undefined if micromamba is missing
+ * Installs the given major version of Node.js or PostgreSQL, unless the playground has already cached it.
+ * @returns the installation prefix, or undefined if micromamba is missing
  * @throws Problem if the installation fails
  */
 export async function fromCondaForge(name, version) {

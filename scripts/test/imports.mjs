@@ -44,7 +44,7 @@ process.exitCode = found === 0 ? 0 : 1;
 
 function problemWith(folder, imported) {
   if (/^(playground|bench|demo|test|scripts)\//.test(imported))
-    return 'src/ may import nothing from outside.';
+    return 'src/ must not import from other folders of the repository.';
   const mayImport = layers[folder];
   if (mayImport === undefined) return undefined;
   const isPackage = !imported.startsWith('src/');

@@ -1,7 +1,7 @@
 // Runs the jobs of `npm test` in parallel. A stage, such as the contract tests, begins while the last test files of the
 // previous stage still run. So the processors are always busy.
 
-/** The capacity of the machine. A job waits until its `share` of this capacity is free. */
+/** The capacity of the machine, in arbitrary units. A job waits until its `share` of this capacity is free. */
 export const WHOLE_MACHINE = 12;
 
 /**

@@ -8,10 +8,11 @@ export const sharedPlayground = 't-shared';
 
 /**
  * Removes every playground whose state is in `folder`, except the shared one.
- * @returns an error message for each leftover playground, because tests must clean up after themselves
+ * @returns an error message for each leftover playground, even if the removal succeeded: tests must clean up after
+ * themselves
  */
 export function endLeftPlaygrounds(folder, print) {
-  // Removing the last playground also deletes the folder.
+  // The folder can be missing, because it is deleted together with the last playground.
   if (!existsSync(folder)) return [];
   const left = readdirSync(folder).filter((name) => name !== sharedPlayground);
   return left.flatMap((name) => {

@@ -1,4 +1,5 @@
-// Checks that src/ mentions Pacemaker, Patroni and their tools only in their own folders under src/cluster/.
+// Checks that each cluster manager (Pacemaker, Patroni) and its tools are mentioned nowhere in src/ except in that
+// manager's folder under src/cluster/.
 // Usage: manager-names.mjs [FILE OR FOLDER IN src/]...
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';

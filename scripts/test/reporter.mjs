@@ -1,7 +1,7 @@
 // Prints human-readable results for one test file, like node:test's `spec` reporter. After each test it also prints the
 // running counts of passed, failed and skipped tests as one line of JSON, which the test runner (test-file.mjs) reads.
 // This line begins with the byte 0x1e, which no test prints. The results and the counts both go to standard output,
-// because the test runner can read it even if the test runs in a namespace or a chroot.
+// which the test runner can read even if the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
 /** Node reports a test as skipped if its name does not match --test-name-pattern. Such tests are not counted. */
@@ -33,7 +33,10 @@ function count(counts, { type, data }) {
   return true;
 }
 
-/** The start and the end of the error, on one line. The whole error is in the output of the test file. */
+/**
+ * Returns the error message on one line, and cuts out the middle if it is long. The whole error is in the output of the
+ * test file.
+ */
 function reasonOf({ cause = '', message }) {
   const text = String(cause.message ?? (cause || message))
     .trim()

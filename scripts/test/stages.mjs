@@ -77,8 +77,9 @@ const oldestNode = '20';
 const newestPostgresql = '18';
 
 /**
- * These contract tests run on one Debian release only, because they test our own code: pgcm, the benchmarks and the
- * playground. The others run on every release, because they check how etcd, PostgreSQL, PgBouncer and Pacemaker behave.
+ * The files in test/contract that run on one Debian release only, because they test our own code: pgcm, the benchmarks
+ * and the playground. The other files run on every release, because they check how etcd, PostgreSQL, PgBouncer and
+ * Pacemaker behave.
  */
 const sameOnEveryRelease = new RegExp(
   `^(${[
@@ -111,7 +112,7 @@ async function nodeOfPackage() {
   return folder === undefined ? process.execPath : join(folder, 'bin/node');
 }
 
-/** The variable PGCM_POSTGRESQL selects a version of PostgreSQL that the Debian release does not have. */
+/** Plans the contract tests. If PGCM_POSTGRESQL is set, they use that PostgreSQL version instead of Debian's. */
 async function contractTests(options) {
   const version = process.env.PGCM_POSTGRESQL;
   if (!version) return planTestFiles('contract', options);
@@ -138,7 +139,7 @@ function unitTestsOnOldestNode(options) {
 
 /**
  * Plans tests that need a program from conda-forge. Without micromamba, they count as skipped.
- * @param plan gets the folder of the program, and returns jobs
+ * @param plan is called with the folder in which the program is installed, and returns the jobs
  */
 async function withProgram(name, version, plan) {
   const folder = await fromCondaForge(name, version);
@@ -150,7 +151,7 @@ async function withProgram(name, version, plan) {
   return [{ share: 0, run: () => Promise.resolve([{ passed: 0, failed: [], skipped }]) }];
 }
 
-/** All supported Debian releases, except the one that the other parts use. */
+/** All supported Debian releases, except the one on which the parts `contract` and `acceptance` run. */
 async function otherReleases() {
   const { chooseRelease, releases } = await import(compiled('playground/release'));
   const own = chooseRelease(undefined, process.env).name;
@@ -160,8 +161,8 @@ async function otherReleases() {
 }
 
 /**
- * If only a pattern is given, the runner searches these parts for matching tests. `node` and `releases` would only
- * repeat the same tests.
+ * If only a pattern is given, the runner searches these parts for matching tests. The parts `node` and `releases` are
+ * left out, because they would only repeat the same tests.
  */
 const searched = ['unit', 'model', 'contract', 'acceptance'];
 
@@ -169,7 +170,7 @@ const searched = ['unit', 'model', 'contract', 'acceptance'];
 const quick = ['lint', ...searched];
 
 /**
- * @param args either `all`, or names of parts and then a pattern. The names and the pattern are optional.
+ * @param args either `all`, or `[PART]... [PATTERN]`, where PATTERN is a regular expression that selects tests
  * @throws Problem for other arguments
  */
 export function parseTestArguments(args) {
@@ -240,7 +241,7 @@ export async function runTests({ parts: wanted, pattern, isQuick, needsMachine, 
   return summary([types, ...planned], pattern, signal);
 }
 
-/** A stage that cannot run counts as a failure. The other stages still run. */
+/** Collects the jobs of a stage. A stage that cannot run counts as a failure, but the other stages still run. */
 async function planStage({ name, plan }, options) {
   const stage = { name, jobs: [], results: [], began: undefined, ms: 0 };
   try {
@@ -264,7 +265,7 @@ function failure(reason) {
   return { passed: 0, failed: [reason], skipped: [] };
 }
 
-/** Prints why the preparation failed, for example because of a type error. @returns the exit status */
+/** Prints why the tests could not be started, for example a type error. @returns the exit status */
 export function notTested({ lines }) {
   for (const line of lines) say(line);
   print('The preparation failed, so no test was run.\n');

@@ -1,5 +1,5 @@
-// Runs one test file in its own process group. This lets the test runner kill everything that the file started if it
-// hangs or leaves processes behind.
+// Runs one test file in its own process group. If the file hangs or leaves processes behind, the test runner kills the
+// whole group.
 import { spawn } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { performance } from 'node:perf_hooks';
@@ -12,7 +12,7 @@ const lingerMs = 2_000;
  * @typedef {object} FileResult
  * @property {string} file
  * @property {number} passed
- * @property {string[]} failed names of tests, with the reason
+ * @property {string[]} failed the name of each failed test, and why it failed
  * @property {string[]} skipped names of tests
  * @property {string[]} complaints what went wrong besides failed tests; each counts as a failure
  * @property {number} ms
@@ -28,7 +28,7 @@ const lingerMs = 2_000;
  * @param {boolean} options.mayBeEmpty if true, the file passes even if it runs no test. This is needed when tests are
  * filtered by name
  * @param {AbortSignal} options.signal
- * @param {(text: string) => void} options.print gets the output of the tests while they run
+ * @param {(text: string) => void} options.print called with the output of the tests while they run
  * @returns {Promise<FileResult>}
  */
 export async function runTestFile({ command, file, timeoutMs, mayBeEmpty, signal, print, environment }) {

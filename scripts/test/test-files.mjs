@@ -26,8 +26,8 @@ const kinds = {
 };
 
 /**
- * The folder for the playgrounds of this run. If a playground is still in this folder after a test, the test has not
- * removed it.
+ * The folder for the playgrounds of this run. After each test file, it is checked for playgrounds that the tests left
+ * behind.
  */
 const playgrounds = `/run/pgcm-test-${process.pid}`;
 
@@ -51,7 +51,8 @@ export function planTestFiles(kind, options) {
     .filter((file) => !isQuick || !textOf(file).includes('export const onlyInFullRun ='))
     .filter((file) => except === undefined || !except.test(nameOf(file)));
   const byName = all.filter((file) => pattern?.test(basename(file)));
-  // Run only files that contain the pattern. Any other file would start its servers and then skip all its tests.
+  // If the pattern selects tests by name, run only the files whose source matches it. Any other file would start its
+  // servers and then skip all its tests.
   const files = byName.length > 0 ? byName : all.filter((file) => pattern?.test(textOf(file)) ?? true);
   const namePattern = byName.length > 0 ? undefined : pattern;
 
@@ -73,9 +74,9 @@ export function removePlaygroundFolder() {
 }
 
 /**
- * Decides which files run alone, and which at the same time as others. Each group is a list of chains. A chain is a
- * list of files that run one after another. All files that share a playground form one chain. Every other file is a
- * chain of its own.
+ * Splits the files into two groups: those that must run alone, and those that can run in parallel. Each group is a list
+ * of chains. A chain is a list of files that run one after another. All files that share a playground form one chain.
+ * Every other file is a chain of its own.
  */
 export function plan(files) {
   const inChains = (some) => {
@@ -97,7 +98,7 @@ function sharedBy(file) {
 }
 
 /**
- * A file that must run alone exports `needsMachineAlone`. The value of this constant is the reason.
+ * A file that must run alone exports `needsMachineAlone`. Its value is a string that explains why.
  */
 function needsMachineAlone(file) {
   return /^export const needsMachineAlone =/m.test(textOf(file));

@@ -2,7 +2,7 @@ import { hasCode, PgcmError } from '../domain/errors.js';
 import type { NodeApi } from '../domain/node-api.js';
 
 /**
- * Returns the API of a member that has no `pgcm supervise` of its own. Several supervise processes on
+ * Returns a failover API client for a member that has no `pgcm supervise` of its own. Several supervise processes on
  * other hosts (`speakers`) can answer for this member. They are tried in order. One that does not answer moves to the
  * end of the list.
  */
@@ -38,8 +38,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     pause: (order, mandate, signal) => ask(signal, (api) => api.pause(order, mandate, signal)),
     resume: (target, timeout, mandate, signal) =>
       ask(signal, (api) => api.resume(target, timeout, mandate, signal)),
-    // migrate() moves the primary. A supervise that did not answer may still have started the move, and the caller has
-    // to know that. So this call is never retried on another supervise process.
+    // migrate() moves the primary. A supervise process that did not answer may still have started the move, and the
+    // caller has to know that. So this call is never retried on another supervise process.
     migrate: (target, mandate, timeout, signal) =>
       ask(signal, (api) => api.migrate(target, mandate, timeout, signal), 1),
     unmigrate: (mandate, timeout, signal) => ask(signal, (api) => api.unmigrate(mandate, timeout, signal)),

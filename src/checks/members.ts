@@ -58,9 +58,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 }
 
 /**
- * `pgcm supervise` always publishes the topology and the route together. So if they disagree about the primary, some
- * other program (such as pgsql-cluster-manager) must have moved it. In that case, the published addresses are still
- * right, but the roles are not.
+ * Returns the members of the published topology, with the role 'unknown' if the topology is outdated. `pgcm supervise`
+ * always publishes the topology and the route together. So if they disagree about the primary, some other program (such
+ * as pgsql-cluster-manager) must have moved the primary. In that case, the published addresses are still right, but the
+ * roles are not.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);

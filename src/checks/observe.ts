@@ -43,8 +43,8 @@ export interface NodeFacts {
   readonly inspection: Answer<NodeInspection>;
   /**
    * In some clusters, `pgcm supervise` runs outside the database hosts, and every instance can act for all members.
-   * This flag marks an instance that is not working while another one is. A switchover can go ahead without the marked
-   * instance.
+   * This flag marks an instance that is down or cannot reach the cluster manager. It is set only if another instance
+   * works, so that a switchover can still go ahead.
    */
   readonly isSpare?: true;
 }
@@ -74,7 +74,7 @@ export interface Facts {
   readonly lock: Answer<FoundLock | undefined>;
   readonly request: Answer<PauseRequest | undefined>;
   readonly entitlement: Answer<EntitlementReading>;
-  /** Empty unless pgcm runs PostgreSQL. */
+  /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
   readonly coordination: Answer<Pick<Coordination, 'reports'>>;
   /** The number of voting etcd members. */
   readonly voters: Answer<number>;
@@ -196,7 +196,7 @@ export function silentInEtcd(
   return byReason(
     keys.flatMap((key) => {
       const answer = facts[key];
-      // Remove the key from the error. Otherwise the same error would look different for each value.
+      // Strip the etcd key from the message, so that reads that failed for the same reason are grouped together.
       return answer.kind === 'failure' ? [[inEtcd[key], answer.error.replace(/ get \S+:/, '')]] : [];
     }),
   ).map((text) => `etcd did not return ${text}`);
@@ -236,7 +236,7 @@ export function labelOf({ name, api }: NodeFacts): string {
   return name || api.endpoint;
 }
 
-/** Explains why none of the `pgcm supervise` endpoints could be matched to a member. */
+/** The caller has found no `pgcm supervise` endpoint for one of the members. Returns the explanation for the user. */
 export function whyNoApi({ nodes }: Facts): string {
   const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
   return silent.length === 0
@@ -250,7 +250,7 @@ export function topologyOf({ nodes }: Facts): Topology | undefined {
   return seen.find(({ quorum }) => quorum) ?? seen[0];
 }
 
-/** All parts of a health check except the cluster manager. */
+/** The components that a health check covers, apart from the cluster manager. */
 const otherParts: readonly string[] = ['pgbouncer', 'postgres', 'etcd'];
 
 /** The name of the cluster manager, according to the health checks. */
@@ -259,7 +259,7 @@ export function managerName({ nodes }: Facts): string | undefined {
   return parts.find(({ part }) => !otherParts.includes(part))?.part;
 }
 
-/** The members that nodes with quorum report as primary. In a healthy cluster, this is exactly one member. */
+/** Lists every member that is the primary according to some node with quorum. A healthy cluster has exactly one. */
 export function primariesOf({ nodes }: Facts): readonly string[] {
   const named = nodes.flatMap(({ inspection }) => {
     const topology = valueOf(inspection)?.manager?.topology;
@@ -283,8 +283,8 @@ export function addressOf(facts: Facts, member: string): string | undefined {
 }
 
 /**
- * Each switchover asks the cluster manager to move the primary. Returns the ids of the switchovers whose requests are
- * still stored there. Undefined if no node could ask the cluster manager.
+ * Returns the ids of the switchovers whose request to move the primary is still stored in the cluster manager. Returns
+ * undefined if no node could reach the cluster manager.
  */
 export function movesOf({ nodes }: Facts): readonly string[] | undefined {
   const managers = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager ?? []);

@@ -43,7 +43,7 @@ export interface ClusterStatus {
   /** What pgcm is currently doing or waiting for on each member. Only native clusters report this. */
   readonly doing: readonly { readonly member: string; readonly text: string }[];
   readonly obstacles: readonly Obstacle[];
-  /** When the TLS certificate of each `pgcm supervise` expires. Hosts without a certificate are left out. */
+  /** The expiry time of the TLS certificate of each `pgcm supervise`. Hosts without a certificate are left out. */
   readonly certificates: readonly { readonly host: string; readonly expires: string }[];
   /** The last switchovers, newest first. */
   readonly history: readonly SwitchoverReport[] | undefined;
@@ -56,7 +56,7 @@ export function isWell({ wrong, unknown }: ClusterStatus): boolean {
 /** How many switchovers `pgcm status` shows. */
 const LAST = 5;
 
-/** @param now returns the time of the wall clock, which `pgcm status` shows */
+/** Collects everything that `pgcm status` shows. `now` returns the wall-clock time. */
 export async function clusterStatus(
   sources: Sources,
   timeouts: Timeouts,
@@ -124,8 +124,8 @@ function notesAbout(facts: Facts): ClusterStatus['notes'] {
       ? 'only one voting member. If its host is lost'
       : `only ${voters} voting members. If the host of one of them is lost`;
   return [
-    `etcd has ${loss}, no standby becomes the primary. ` +
-      'If pgcm created this etcd, add a database host: pgcm token',
+    `etcd has ${loss}, no standby can be promoted. ` +
+      'If pgcm created this etcd, add a database host. To get the join command, run: pgcm token',
   ];
 }
 
@@ -138,7 +138,7 @@ function hasEnded(run: string, { lock }: Facts): boolean {
 function unknownIn(facts: Facts): readonly string[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
-  // An endpoint that does not answer could belong to any member. So pgcm reports members without an endpoint only if
+  // An endpoint that does not answer could belong to any member. So pgcm can tell that a member has no endpoint only if
   // all endpoints answer.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
   return [
@@ -162,8 +162,8 @@ function routeOf(facts: Facts): ClusterStatus['route'] {
 }
 
 /**
- * When the server with this address became the primary. Undefined if the list of members in etcd does not show this
- * server as a running primary.
+ * When the server with this address became the primary. Undefined if the published topology does not show this server
+ * as a running primary.
  */
 function primarySince(facts: Facts, address: string): string | undefined {
   const { primary, members = [] } = valueOf(facts.topology) ?? {};

@@ -51,7 +51,7 @@ export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stder
 
 /**
  * Lists the members from their own status reports in etcd. Does not read /pgcm/entitlement, the key that names the
- * primary: `pgcm adopt` runs when that key is lost or outdated.
+ * primary: administrators run `pgcm adopt` because that key is lost or outdated.
  */
 function nativeMembers(
   config: ConfigOf<'adopt'>,

@@ -72,7 +72,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   renew: {
     summary: 'renew the certificate of this host if necessary',
     about: [
-      'systemd runs this command every 5 minutes. The command also adds new etcd members to the configuration.',
+      'systemd runs this command every 5 minutes. It also updates the list of etcd endpoints in the pgcm configuration file.',
     ],
     statuses: usual,
   },
@@ -87,7 +87,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Runs on each Postgres node. With Patroni, it can run on any host. Gets the address of the primary from the ' +
         'cluster manager and publishes it in etcd. If the node has no quorum, the published address stays as it is.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
-        'With pacemaker-agent = "pgcm", it does this when Pacemaker asks for it. In both cases, supervise ' +
+        'With pacemaker-agent = "pgcm", supervise performs these actions when Pacemaker requests them. In both cases, supervise ' +
         'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
       'supervise also serves the API that `pgcm failover` calls to pause clients and move the primary.',
       'If the cluster manager, etcd, PgBouncer or PostgreSQL fails, supervise keeps running, logs the problem and tries again.',
@@ -110,7 +110,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'continue on the new primary. Finally the old primary becomes a standby. Clients only notice one slow query.',
       'If a step fails before the primary has moved, pgcm first lets the clients continue on the old primary, and then ' +
         'undoes everything else. You can run the command on any machine that reaches etcd and the nodes.',
-      'Until the move begins, Ctrl-C (or SIGTERM, or closing the terminal) undoes everything and ends the command. Once ' +
+      'Before the move begins, Ctrl-C (or SIGTERM, or closing the terminal) cancels the command and undoes everything. Once ' +
         'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
         'second Ctrl-C kills the command immediately. Clients then continue after the pause-expiry timeout, or as soon as you run ' +
         '`pgcm cleanup`.',
@@ -130,13 +130,13 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       ['4', 'failed and undone: clients continue on the old primary and saw no error'],
       ['5', 'failed after the move had begun: the message describes the current state'],
       ['6', 'finished or undone, but something is left to clean up: the message says what'],
-      [interrupted[0], `${interrupted[1]} before the move, and undone`],
+      [interrupted[0], `${interrupted[1]} before the move: all changes were undone`],
     ],
   },
   cleanup: {
     summary: 'clean up after a failover command that died',
     about: [
-      'Cancels moves that pgcm requested from the cluster manager. Then lets all clients continue on the server that ' +
+      'If pgcm has asked the cluster manager to move the primary, cancels that request. Then lets all clients continue on the server that ' +
         'they use now, and deletes the pause request and the lock of a dead failover. If the cluster manager ' +
         'might still move the primary, clients stay paused. Prints one line for each leftover it finds.',
       'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
@@ -157,7 +157,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'create a cluster in which pgcm runs PostgreSQL',
     about: [
       'Only with cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
-        'PostgreSQL. If the folder postgres-data-dir is empty, the command creates a database there. If a ' +
+        'PostgreSQL. If the folder postgres-data-dir is empty, the command runs initdb there. If a ' +
         'primary already runs there, the command takes over this primary without a restart. Then start ' +
         '`pgcm supervise` on this host. From then on, supervise runs PostgreSQL.',
       'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
@@ -171,7 +171,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
   },
   maintenance: {
-    summary: 'stop or allow all automatic actions of pgcm',
+    summary: 'suspend or resume all automatic actions of pgcm',
     about: [
       'Only with cluster-manager = "native". After `pgcm maintenance on`, PostgreSQL keeps running on all members, but pgcm ' +
         'no longer starts, stops or promotes it. So you can restart PostgreSQL or change its settings by hand. If the primary ' +
@@ -188,9 +188,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'belongs to another cluster, or is older than a record that a member has already seen. Run ' +
         '`pgcm adopt NODE` on NODE. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
-      'As NODE, choose the last primary or its synchronous standby. Commits that NODE does not have are lost.',
+      'NODE should be the most recent primary or its synchronous standby. Commits that NODE does not have are lost.',
       'With cluster-manager = "native", run the command as the system user postgres. Standbys can continue ' +
-        'to run, but no other member may run as a primary.',
+        'to run, but make sure that no other member runs as a primary.',
       "With pgcm's own resource agent, run the command as root. All other members must be down. pgcm " +
         'checks that the cluster manager has quorum and reports these members as stopped, and that no ' +
         'program answers on their PostgreSQL port. Start the other members once NODE is the primary. They ' +
@@ -209,7 +209,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Asks etcd and every Postgres node. Shows the role, replication state and timeline of each member, and the server ' +
         'to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
-        'shows who holds the failover lock, and the last failovers. ' +
+        'shows the most recent failovers, and who holds the failover lock. ' +
         'The end of the output lists what is wrong and what could not be checked. The command changes nothing.',
     ],
     statuses: [
@@ -231,7 +231,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'print a connection URI that stays valid when the primary moves',
     about: [
       'For clients that do not use PgBouncer. Prints a URI for libpq with all members of the cluster. libpq tries them in ' +
-        'order until it finds a member with the right role. The current primary comes first. With --role replica, the ' +
+        'order until it finds a member with the requested role. The current primary comes first. With --role replica, the ' +
         'healthy standbys come first. The URI does not contain a password.',
     ],
     statuses: [...usual, interrupted],
@@ -241,7 +241,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Prints the resource ocf:pgcm:postgresql as a promotable clone, and the cluster properties that it needs. To load ' +
         'this configuration, run `pgcm cluster-config crm | crm configure load update -` with crmsh, or `pgcm cluster-config pcs | sh` ' +
-        'with pcs. The command itself changes nothing. It does not configure fencing devices.',
+        'with pcs. `pgcm cluster-config` itself changes nothing. Its output includes no fencing devices.',
       'First install the agent on every node (docs/install-agent.md). This command needs --cluster-members ' +
         'and --postgres-data-dir.',
     ],

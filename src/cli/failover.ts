@@ -30,8 +30,8 @@ import {
 } from './parts.js';
 
 /**
- * `pgcm failover` polls the etcd keys that it watches at this interval, as a fallback in case a watch silently stops
- * reporting changes.
+ * How often `pgcm failover` polls its watched etcd keys, in milliseconds. Polling is a fallback in case a watch
+ * silently stops reporting changes.
  */
 const POLL_INTERVAL = 2_000;
 

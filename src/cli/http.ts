@@ -21,7 +21,7 @@ export interface HttpParts {
   readonly log: Log;
 }
 
-/** The HTTP server of a daemon. Undefined if http-address is off. */
+/** Creates the HTTP server of a daemon. Returns undefined if the option http-address is `off`. */
 export function httpEndpoint(parts: HttpParts): HttpServer | undefined {
   const { daemon, address, pages, vitals, ready, metrics, onScrape, log } = parts;
   const place = httpPlace(address, daemon);

@@ -22,16 +22,16 @@ export const run: Command<'init'> = async ({ config, signal, stdout }) => {
   await runSteps(steps, stdout);
   const join = `pgcm join ${host.address} --token ${await newToken(system)}`;
   stdout.write(`
-The cluster runs. Add two more hosts, so that it survives the loss of a host. Install pgcm on both, and run:
+The cluster is up. Add two more hosts, so that it survives the loss of a host. On each, install pgcm and run:
   ${join}
 
 On each host with an application, run:
   ${join} --app
 
-The token is valid for an hour, and for 5 hosts. For a new token, run: pgcm token
+The token is valid for an hour, and up to 5 hosts can use it. For a new token, run: pgcm token
 
 Connect:           psql '${connectionString('localhost')}'
-Other clients:     host ${host.address}, port 6432. The password of the role app is in ${places.appPassfile}
+Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}
 Show the cluster:  pgcm status
 Move the primary:  pgcm failover
 `);

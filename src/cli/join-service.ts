@@ -11,7 +11,10 @@ import { untilAborted } from '../util/deadline.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 
-/** systemd listens on the port, and passes the socket to pgcm as this file descriptor (socket activation). */
+/**
+ * systemd listens on the port that `pgcm join` connects to, and passes the socket to pgcm as this file descriptor
+ * (socket activation).
+ */
 const SOCKET = 3;
 
 /** The service exits after this many milliseconds without a new connection. systemd restarts it on demand. */

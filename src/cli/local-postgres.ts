@@ -60,7 +60,7 @@ export function evidenceReader(
   const binDir = config['postgres-bin-dir'];
   return async (dataDirectory, { address }, signal) => {
     const primary = await readPrimaryHistory({ ...options, socketDir: address }, signal);
-    // Query the new primary first, so that the values from the control file are as fresh as possible.
+    // Read the control file after the query to the new primary, so that the file's values are as fresh as possible.
     const control = await readControlFile(dataDirectory, { binDir, timeout }, signal);
     const ownHistory = await readLocalHistory(dataDirectory, control.timeline, timeout, signal);
     return { control, ownHistory, primary };

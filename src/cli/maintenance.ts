@@ -10,7 +10,7 @@ export const run: Command<'maintenance'> = async ({ config, log, signal, stdout 
     const { maintenance } = await store.read(signal);
     stdout.write(
       maintenance
-        ? 'maintenance is on: pgcm does not start, stop or promote PostgreSQL. To end it, run: pgcm maintenance off\n'
+        ? 'maintenance is on: pgcm does not start, stop or promote PostgreSQL. To end maintenance, run: pgcm maintenance off\n'
         : 'maintenance is off: pgcm runs PostgreSQL\n',
     );
     return 0;

@@ -31,7 +31,7 @@ import { coordinationStore, entitlementStore } from './parts.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
-/** How long another member may take to answer. */
+/** The timeout for a request to `pgcm supervise` on another member. */
 const ANSWER = 1_000;
 
 /** How long a single member of etcd may take to answer. */
@@ -86,7 +86,8 @@ export async function nativeOptions(
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_ANSWER, signal),
     // Do not change the etcd leader while `pgcm failover` holds its lock. The lock is tied to a lease, and a new leader
-    // resets every lease's TTL. If the command has been killed, that would keep clients paused for longer.
+    // resets every lease's TTL. If the command has been killed, its lock would then expire later, and clients would
+    // stay paused for longer.
     leadElsewhere: async (signal) =>
       (await lock.owner(signal)) === undefined ? etcd.leadElsewhere(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],

@@ -30,7 +30,7 @@ interface Words {
   readonly problems: readonly string[];
 }
 
-/** Options may come before and after the command. */
+/** Parses the arguments of `pgcm`. Options may come before and after the command. */
 export function parseCommandLine(args: readonly string[]): Invocation {
   const { positionals, secrets, flags, switches, problems } = readWords(args);
   const [first, ...rest] = positionals;
@@ -39,7 +39,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   }
   if (switches.has('version')) return { kind: 'version' };
   if (first === undefined) {
-    // `pgcm` without arguments prints the help.
+    // If there are no arguments at all, report no problem: the caller prints the help.
     const missing = args.length > 0 ? [`the command is missing; the commands are ${topics.join(', ')}`] : [];
     return { kind: 'command', topic: undefined, flags, problems: [...missing, ...problems] };
   }

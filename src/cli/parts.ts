@@ -25,7 +25,7 @@ import { runServices, type Service } from '../util/service-group.js';
 
 type EtcdConfig = Pick<Config, Extract<keyof Config, `etcd-${string}`>>;
 
-/** Used by commands that do not have the option etcd-stream-poll-interval. */
+/** How often a command polls etcd, in milliseconds, if it does not have the option etcd-stream-poll-interval. */
 export const POLL_INTERVAL = 60_000;
 
 export function etcdOptions(
@@ -47,7 +47,7 @@ export function etcdOptions(
   };
 }
 
-/** @param tls set only by daemons, which pass certificates that are reloaded when the files change */
+/** @param tls the certificates of a daemon, which reloads them. By default, the files in `etcd-tls-*` are read once. */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
   log: Log,
@@ -197,7 +197,8 @@ export async function apiEndpoints(
 }
 
 /**
- * Runs a daemon until the signal is aborted or one of the services ends. Logs each service that has failed.
+ * Runs a daemon until the signal is aborted or one of its background tasks (`services`) ends. Logs each task that has
+ * failed.
  * @returns the exit status
  */
 export async function runDaemon(

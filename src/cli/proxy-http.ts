@@ -24,7 +24,7 @@ export interface ProxyHttpParts {
   readonly log: Log;
 }
 
-/** The HTTP server of a proxy. Undefined if http-address is off. */
+/** Creates the HTTP server of a proxy. Returns undefined if the option `http-address` is set to `off`. */
 export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { address, daemon, etcd, vitals, version, log } = parts;
   const { proxy, pauses, hold, outputs } = daemon;

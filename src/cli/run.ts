@@ -116,7 +116,7 @@ async function start(
   });
 }
 
-/** These commands write a full log. The other commands print only their result, warnings and errors. */
+/** These commands write a full log. The other commands log only warnings and errors. */
 const LOGGING: readonly CommandName[] = [
   'supervise',
   'proxy',

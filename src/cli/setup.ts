@@ -15,7 +15,7 @@ import { openEtcd } from './parts.js';
 
 /** Code that is shared by the installation commands, such as `pgcm init` and `pgcm join`. */
 
-/** @throws PgcmError `usage` */
+/** @throws PgcmError with the code `usage` if pgcm is not running as root */
 export function requireRoot(command: string): void {
   if (getuid?.() === 0) return;
   throw new PgcmError(
@@ -25,8 +25,8 @@ export function requireRoot(command: string): void {
 }
 
 /**
- * @param towards the address of another host. If member-address is not set, pgcm uses the source address of a
- * connection to that host.
+ * @param towards the address of another host. If member-address is not set, the address of this host is the source
+ * address of a connection to that other host.
  */
 export async function thisHost(
   config: Pick<Config, 'member-name' | 'member-address'>,
@@ -55,8 +55,8 @@ export function showPlan(steps: readonly Step[], stdout: Output): void {
 }
 
 /**
- * Creates a token for `pgcm join`. Runs as the system user pgcm, because the service that answers join requests runs as
- * this user and must be able to read the token.
+ * Creates a token for `pgcm join` by running `pgcm token` as the system user `pgcm`. The service that answers join
+ * requests runs as the same user, and must be able to read the token.
  */
 export async function newToken(system: System, flags: readonly string[] = []): Promise<string> {
   const pgcm = programFile();

@@ -52,7 +52,7 @@ export interface RemoteHttpParts extends Omit<SuperviseHttpParts, 'config' | 'bo
 
 /**
  * Creates the HTTP server for a `pgcm supervise` that monitors remote PostgreSQL servers. There is no local PostgreSQL,
- * so pages such as /primary and /replica do not exist.
+ * so endpoints such as /primary and /replica do not exist.
  */
 export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, daemon } = parts;

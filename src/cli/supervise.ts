@@ -137,7 +137,7 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
   const sql = (address: Address, port: number): Sql =>
     new LocalPostgres({ ...options, socketDir: address, port });
   // Most clusters require a password for connections from other hosts. So pgcm connects to PostgreSQL only if
-  // postgres-password is set. Otherwise it would fill the server log with failed logins.
+  // postgres-password is set. Trying without a password would fill the server log with failed logins.
   const daemon = remoteDaemon({
     ...common,
     members,

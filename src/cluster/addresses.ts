@@ -11,7 +11,7 @@ interface Answer {
 
 /**
  * How long an address is cached. Addresses rarely change, and with some cluster managers each lookup spawns a process.
- * That could slow down a switchover while clients are waiting.
+ * Frequent lookups could slow down a switchover while clients are waiting.
  */
 const MAX_AGE: Milliseconds = 60_000;
 
@@ -40,7 +40,7 @@ export class Addresses {
     return new Map(await Promise.all(found));
   }
 
-  /** Reads outdated addresses again. If that fails, the last known address stays in the cache. */
+  /** Looks up missing and expired addresses. If a lookup fails, the last known address stays in the cache. */
   async refresh(members: readonly string[], signal: AbortSignal): Promise<void> {
     for (const gone of [...this.#answers.keys()].filter((name) => !members.includes(name))) {
       this.#answers.delete(gone);

@@ -1,4 +1,4 @@
-// The rest of pgcm gets its cluster manager from this file. A process loads only the cluster manager that it uses.
+// Creates the adapter through which pgcm talks to the cluster manager. A process imports only the adapter that it uses.
 import type { ClusterManager } from '../domain/cluster.js';
 import type { Log } from '../domain/log.js';
 import type { ClusterConfig } from './pacemaker/cluster-config.js';

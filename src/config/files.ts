@@ -84,7 +84,7 @@ export interface TomlFile {
   lineOf(key: string): number;
 }
 
-/** @throws PgcmError `usage` with the file, and the line and column of a syntax error */
+/** @throws PgcmError `usage` if the file is unreadable or not valid TOML (with the position of the syntax error) */
 export async function readTomlFile(path: string, signal: AbortSignal): Promise<TomlFile> {
   const text = await readTextFile(path, signal);
   // The parser is loaded only here, so that `pgcm --help` stays fast.
@@ -99,7 +99,7 @@ export async function readTomlFile(path: string, signal: AbortSignal): Promise<T
   }
 }
 
-/** Finds the line of a key for error messages, because the TOML parser does not report it. Falls back to 1. */
+/** Returns the line number of a key, or 1 if it is not found. The TOML parser does not report where a key is. */
 function lineOf(text: string, key: string): number {
   const starts = [`${key}=`, `"${key}"=`, `'${key}'=`, `[${key}]`, `[[${key}]]`, `${key}.`];
   const at = text.split('\n').findIndex((line) => {
@@ -110,8 +110,8 @@ function lineOf(text: string, key: string): number {
 }
 
 /**
- * Two files with the same settings have the same hash. Comments and the order of the options do not matter. Secrets are
- * left out, because the hash is logged and could be used to brute-force them.
+ * Hashes the settings in a configuration file. Comments and the order of the options do not matter. Secrets are left
+ * out, because the hash is logged and could be used to brute-force them.
  */
 export function hashOf({ table }: TomlFile): string {
   const plain = Object.entries(table)
@@ -120,7 +120,7 @@ export function hashOf({ table }: TomlFile): string {
   return createHash('sha256').update(JSON.stringify(plain)).digest('hex').slice(0, 16);
 }
 
-/** Reading a file from a network mount can hang forever. */
+/** The timeout for reading a file. Without it, a read from a network mount could hang forever. */
 const FILE_TIMEOUT = 10_000;
 
 /** @throws PgcmError `usage` if the file cannot be read or is not UTF-8 */
@@ -160,8 +160,8 @@ export async function isWorldReadable(path: string): Promise<boolean> {
 }
 
 /**
- * Removes the code and the path from an error such as `ENOENT: no such file or directory, open '/x'`. The caller puts
- * the path in front of the result.
+ * Removes the error code and the path from an error such as `ENOENT: no such file or directory, open '/x'`. The caller
+ * puts the path in front of the result.
  */
 function reason(error: unknown): string {
   return describeError(error).replace(/^E[A-Z]+: (.*?), \w+( '.*')?$/, '$1');

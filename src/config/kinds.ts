@@ -120,7 +120,7 @@ export function secret(): Kind<string> {
 }
 
 /**
- * A duration such as `1m30s`, in milliseconds.
+ * A duration such as `1m30s`. The parsed value is in milliseconds.
  * @param zero whether 0 is allowed; for most timeouts, 0 would be a mistake
  */
 export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Milliseconds> {
@@ -259,8 +259,8 @@ export function tomlString(value: string): string {
 }
 
 /**
- * Describes the type of a wrong TOML value. The value itself is not shown, because it could be a password under the
- * wrong key.
+ * Describes the type of a wrong TOML value. The value itself is not shown, because it could be a password that was
+ * assigned to the wrong option.
  */
 function nature(value: unknown): string {
   if (Array.isArray(value)) return 'an array';

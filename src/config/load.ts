@@ -34,8 +34,8 @@ export class UsageError extends PgcmError {
 
 export interface LoadRequest {
   /**
-   * The command whose options to load. `pgcm show-config` passes undefined, which accepts the options of all commands
-   * and skips the password files.
+   * The command whose options to load. `pgcm show-config` passes undefined. Then loadConfig accepts the options of all
+   * commands, and does not read the password files.
    */
   readonly command: CommandName | undefined;
   readonly flags: Flags;
@@ -148,7 +148,7 @@ function withoutEffect(origins: ReadonlyMap<OptionName, Origin>): readonly strin
   });
 }
 
-/** `pgcm init` writes this file. */
+/** The default config file. `pgcm init` writes it. */
 const USUAL_FILE = '/etc/pgcm/config.toml';
 
 /**

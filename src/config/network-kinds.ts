@@ -4,7 +4,7 @@ import { describeError } from '../domain/errors.js';
 import { text, type Kind, type Reading } from './kinds.js';
 import type { CommandName } from './options.js';
 
-/** A kind of option whose value is an address, a network or a URL. The value is kept as the administrator wrote it. */
+/** Creates an option type (`Kind`) for an address, a network or a URL. The value is validated, but not normalised. */
 function place(label: string, refusal: (value: string) => string | undefined): Kind<string> {
   const base = text({ empty: 'refused' }, label);
   const read = (value: string): Reading<string> => {
@@ -20,19 +20,22 @@ function place(label: string, refusal: (value: string) => string | undefined): K
   };
 }
 
-/** `pg01:8080`, `10.0.0.1:8080`, `[2001:db8::1]:8080`. */
+/** A host and a port, such as `pg01:8080`, `10.0.0.1:8080` or `[2001:db8::1]:8080`. */
 export function hostPort(): Kind<string> {
   return place('HOST:PORT', (value) => refusedHostPort(value, { host: 'needed', lowestPort: 1 }));
 }
 
-/** Like hostPort. `:8080` means all addresses of this machine. With port 0 the kernel chooses a port. */
+/**
+ * An address to listen on. Like hostPort(), but the host is optional: `:8080` means all addresses of this machine. With
+ * port 0 the kernel chooses a port.
+ */
 export function bindAddress(): Kind<string> {
   return place('[HOST]:PORT', (value) => refusedHostPort(value, { host: 'optional', lowestPort: 0 }));
 }
 
 /**
- * `127.0.0.1`, `10.0.0.1:9100`, `[::1]:9100`, or `off`. `:9100` means all addresses of this machine. With port 0 the
- * kernel chooses a port.
+ * The address to serve HTTP on, such as `127.0.0.1`, `10.0.0.1:9100` or `[::1]:9100`. `off` disables HTTP. `:9100`
+ * means all addresses of this machine. With port 0 the kernel chooses a port.
  */
 export function httpAddress(): Kind<string> {
   return place('HOST[:PORT]|off', (value) => {
@@ -67,14 +70,14 @@ function refusedHostPort(value: string, { host, lowestPort }: HostPortRules): st
     : `${quote(value)}: the text before the port is neither a host name nor an address`;
 }
 
-/** `http://127.0.0.1:2379`, `https://etcd1:2379`. Without a scheme, http is used. */
+/** The URL of an etcd server, such as `https://etcd1:2379`. Without a scheme, http is used. */
 export function etcdEndpoint(): Kind<string> {
   return place('URL', (value) =>
     refusedUrl(/^[a-z][a-z0-9+.-]*:\/\//i.test(value) ? value : `http://${value}`, value, 'etcd', 2_379),
   );
 }
 
-/** `http://10.0.0.1:8008` */
+/** A URL with an explicit port, such as `http://10.0.0.1:8008`. */
 export function patroniUrl(): Kind<string> {
   return place('URL', (value) => {
     const why = refusedUrl(value, value, 'patroni', 8_008);
@@ -95,7 +98,7 @@ function refusedUrl(url: string, value: string, whose: string, usualPort: number
   return undefined;
 }
 
-/** `10.0.0.0/24`, `2001:db8::/64`, or one address. */
+/** A network such as `10.0.0.0/24` or `2001:db8::/64`, or a single IP address. */
 export function network(): Kind<string> {
   return place('NETWORK', (value) => {
     try {

@@ -24,7 +24,7 @@ import {
 } from './network-kinds.js';
 import { outputBlocks } from './output-blocks.js';
 
-/** The commands of pgcm that have options. show-config is missing here, because it accepts all options. */
+/** The commands of pgcm that have options. show-config is not listed, because it accepts all options. */
 export const commandNames = [
   'init',
   'join',
@@ -128,8 +128,8 @@ export const options = {
     default: '',
     commands: ['join'],
     explain:
-      'The name or address of the database host on which the token was created. Write it as an argument: ' +
-      'pgcm join HOST.',
+      'The name or address of the database host on which the token was created. Pass it as a positional ' +
+      'argument: pgcm join HOST.',
   }),
   token: option({
     kind: text({ empty: 'allowed' }, 'TOKEN'),
@@ -158,8 +158,8 @@ export const options = {
     default: '',
     commands: ['init'],
     explain:
-      'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes over this ' +
-      'database with its data, settings and clients. If not set, pgcm creates a new database.',
+      'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes ' +
+      'over this database with its data, settings and clients. If not set, pgcm creates a new database.',
   }),
 
   // etcd
@@ -191,15 +191,15 @@ export const options = {
     default: 3_000,
     commands: usingEtcd,
     explain:
-      'How long pgcm tries to connect to an etcd member before it moves on to the next one. While no member ' +
-      'answers, clients stay on the primary that they use now.',
+      'How long pgcm tries to connect to an etcd member before it moves on to the next one. While no etcd ' +
+      'member answers, clients stay on the last known primary.',
   }),
   'etcd-keep-alive-time': option({
     kind: duration(),
     default: 30_000,
     commands: usingEtcd,
     explain:
-      'After this time without traffic, pgcm checks its connection to etcd. If an etcd member stops ' +
+      'After this time without traffic, pgcm sends a keepalive ping to etcd. If an etcd member stops ' +
       'answering, pgcm may be slow to notice a new primary and send clients there. The delay is at most ' +
       'this time plus etcd-keep-alive-timeout. Do not use a shorter time than the option ' +
       '--grpc-keepalive-min-time of etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
@@ -209,7 +209,7 @@ export const options = {
     default: 5_000,
     commands: usingEtcd,
     explain:
-      'How long the check of a connection to etcd may take. After this time, pgcm closes the connection ' +
+      'How long etcd may take to answer a keepalive ping. After this time, pgcm closes the connection ' +
       'and tries another etcd member. The description of etcd-keep-alive-time says what clients notice.',
   }),
   'etcd-postgres-master-key': option({
@@ -218,7 +218,7 @@ export const options = {
     commands: usingEtcd,
     explain:
       'The key in etcd that holds the IP address of the primary. The lock that prevents concurrent ' +
-      'switchovers is stored under the prefix KEY/.',
+      'switchovers is stored below this key.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
@@ -277,13 +277,14 @@ export const options = {
     kind: list(port()),
     default: [6432],
     commands: daemons,
-    explain: 'listen_port of PgBouncer. Several ports mean several PgBouncers.',
+    explain: 'listen_port of PgBouncer. If this host runs several PgBouncers, list the port of each.',
   }),
   'pgbouncer-config-file': option({
     kind: path('refused'),
     default: '/etc/pgbouncer/pgbouncer.ini',
     commands: ['proxy'],
-    explain: 'The configuration file of PgBouncer. pgcm creates this file from the template.',
+    explain:
+      'The configuration file of PgBouncer. pgcm generates this file from pgbouncer-config-template-file.',
   }),
   'pgbouncer-config-template-file': option({
     kind: path('refused'),
@@ -308,12 +309,12 @@ export const options = {
     default: 16 * 1_024 ** 2,
     commands: [...daemons, 'show-uri'],
     explain:
-      'A standby that lags by more than this is removed from the list Replicas, which configuration ' +
-      'templates can use. The lag is the WAL that the standby has not flushed yet. A standby that was ' +
-      'removed from the list returns when its lag is at most half of this limit. pgcm publishes a lag below ' +
-      '1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health checks that supervise ' +
-      'serves for standbys also use this limit, but compare it with the replay lag. A health check can set ' +
-      'another limit with ?lag= in its URL.',
+      'A standby that lags by more than this is removed from the list of standbys that configuration ' +
+      'templates get in the variable Replicas. The lag is the WAL that the standby has not flushed yet. A ' +
+      'standby that was removed from the list returns when its lag is at most half of this limit. pgcm ' +
+      'publishes a lag below 1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health ' +
+      'checks that supervise serves for standbys also use this limit, but compare it with the replay lag. ' +
+      'A health check can set another limit with ?lag= in its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
@@ -328,9 +329,9 @@ export const options = {
     default: 5_000,
     commands: daemons,
     explain:
-      'How long a command on the admin console may take. PAUSE has its own limit, pause-timeout. If ' +
-      'RELOAD fails, clients stay on the old primary until a RELOAD succeeds. If RESUME fails, clients ' +
-      'wait longer.',
+      'How long a command on the admin console of PgBouncer may take. PAUSE has its own limit, ' +
+      'pause-timeout. If RELOAD fails, clients stay on the old primary until a RELOAD succeeds. If RESUME ' +
+      'fails, clients wait longer.',
   }),
   'pgbouncer-retry-interval': option({
     kind: duration(),
@@ -403,7 +404,7 @@ export const options = {
     default: [],
     commands: ['supervise'],
     explain:
-      'Only with api-tls-*: the client certificates that have full access to the failover API. Name a ' +
+      'Only with api-tls-*: the client certificates that have full access to the failover API. Identify a ' +
       'certificate by its common name, or by a host name or address for which it is valid. The value * ' +
       'allows every certificate signed by api-tls-ca.',
   }),
@@ -433,7 +434,7 @@ export const options = {
     explain:
       'The program that decides which member is the primary. pacemaker: supervise runs on each Postgres ' +
       'node. patroni: supervise can run on any host, and uses the REST API of Patroni (docs/patroni.md). ' +
-      'native: supervise runs PostgreSQL itself, and needs no other program (docs/native.md).',
+      'native: supervise runs PostgreSQL itself, and needs no separate cluster manager (docs/native.md).',
   }),
   'pacemaker-agent': option({
     kind: choice('stock', 'pgcm'),
@@ -491,8 +492,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long a primary keeps running when etcd does not answer. ' +
-      'Meanwhile, its clients may read stale data. Exception: the primary stays up as long as every ' +
-      'promotable standby streams from it.',
+      'Meanwhile, its clients might read stale data. After this time, pgcm stops the primary, unless every ' +
+      'promotable standby still streams from it.',
   }),
   'patroni-urls': option({
     kind: list(patroniUrl(), { distinct: true, empty: 'allowed' }),
@@ -507,7 +508,9 @@ export const options = {
     kind: text({ empty: 'allowed' }),
     default: '',
     commands: ['supervise'],
-    explain: 'The user name of the REST API (restapi.authentication in patroni.yml). Needs a password.',
+    explain:
+      'The user name for the REST API of Patroni (restapi.authentication in patroni.yml). Needs a ' +
+      'password.',
   }),
   'patroni-password': passwordOf('patroni-user', ['supervise']),
   'patroni-password-file': passwordFile('patroni-password', ['supervise']),
@@ -541,8 +544,9 @@ export const options = {
     default: 2_000,
     commands: ['supervise'],
     explain:
-      'How long one answer of the REST API may take. A member that takes longer counts as not reachable. ' +
-      'Clients stay on the primary that they use now until another member proves that it is the primary.',
+      'How long a request to the REST API of Patroni may take. A member that takes longer counts as not ' +
+      'reachable. Clients stay on the primary that they use now until another member proves that it is the ' +
+      'primary.',
   }),
   'pacemaker-resource': option({
     kind: text({ empty: 'refused' }),
@@ -580,8 +584,8 @@ export const options = {
     default: 500,
     commands: ['supervise', 'adopt'],
     explain:
-      'How long Pacemaker may take to answer one query. While queries fail, nothing is published, and ' +
-      'clients stay on the last known primary.',
+      'How long Pacemaker may take to answer one query. While queries fail, the route in etcd is not ' +
+      'updated, and clients stay on the last known primary.',
   }),
   'postgres-socket-dir': option({
     kind: path('refused'),
@@ -668,9 +672,9 @@ export const options = {
     default: '',
     commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config'],
     explain:
-      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. ' +
-      'Otherwise, it defaults to the directory that PostgreSQL or the cluster manager reports, and is only ' +
-      'used to check pg_control before an old primary rejoins.',
+      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. In ' +
+      'other clusters, it defaults to the directory that PostgreSQL or the cluster manager reports. There, ' +
+      'pgcm uses it only to check pg_control before an old primary rejoins.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -694,15 +698,16 @@ export const options = {
     default: '',
     commands: ['adopt', 'remove'],
     explain:
-      'pgcm adopt: the node on which the command runs. Afterwards, only this node may be promoted. pgcm remove: the ' +
-      'host that is lost. Write the name as an argument: pgcm adopt NODE.',
+      'pgcm adopt: the node on which the command runs. Afterwards, only this node may be promoted. pgcm ' +
+      'remove: the lost host to remove from the cluster. Pass the name as a positional argument: pgcm ' +
+      'adopt NODE.',
   }),
   'cluster-tool': option({
     kind: choice('crm', 'pcs'),
     default: 'crm',
     commands: ['cluster-config'],
     explain:
-      'The tool for which the configuration is printed: crm (crmsh) or pcs. Write the tool as an ' +
+      'The tool for which the configuration is printed: crm (crmsh) or pcs. Pass it as a positional ' +
       'argument: pgcm cluster-config pcs.',
   }),
   'cluster-members': option({
@@ -752,8 +757,8 @@ export const options = {
     default: 'show',
     commands: ['maintenance'],
     explain:
-      'Turns maintenance mode on or off, or shows whether it is on. Write the value as an argument: pgcm ' +
-      'maintenance on.',
+      'Turns maintenance mode on or off, or shows whether it is on. Pass the value as a positional ' +
+      'argument: pgcm maintenance on.',
   }),
   'agent-etcd-user-file': option({
     kind: path('allowed'),
@@ -768,7 +773,8 @@ export const options = {
     commands: ['cluster-config'],
     explain:
       'Allows pgcm to replace the data of a member with a copy from the primary if pg_rewind cannot repair ' +
-      'it. If not set, such a member does not start, and the log shows the command that allows the copy.',
+      'the member. If not set, such a member does not start, and the log shows the command that allows the ' +
+      'copy.',
   }),
   'agent-start-timeout': option({
     kind: duration(),
@@ -837,7 +843,7 @@ export const options = {
     explain:
       'How often the proxy checks whether clients can use the primary. With probe-user, the check is a ' +
       'transaction that writes nothing. Without probe-user, the proxy only begins a login. If the host of ' +
-      'the primary stops answering, the next check fails, and then the proxy makes the clients wait. If the ' +
+      'the primary stops answering, the next check fails, and the proxy holds the clients. If the ' +
       'proxy sees a sign of trouble between two checks, it checks immediately.',
   }),
   'probe-keep-connection': option({
@@ -865,12 +871,12 @@ export const options = {
     default: true,
     commands: ['proxy'],
     explain:
-      'Aborts statements that hang on a lost primary. The proxy does so when the primary has not answered ' +
-      'two checks in a row, or when there is a new primary without a switchover. The proxy runs ss --kill, ' +
-      'which closes all connections from this host to probe-port on the lost primary. ss --kill needs the ' +
-      'capability CAP_NET_ADMIN. Without this capability, or if PgBouncer uses another port, the tcp_* ' +
-      'settings in the PgBouncer template end the hanging statements. With the template of pgcm, this takes ' +
-      '3 seconds.',
+      'Aborts statements that hang on a lost primary. The proxy does so after two unanswered checks in a ' +
+      'row, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
+      'connections from this host to probe-port on the lost primary. ss --kill needs the capability ' +
+      'CAP_NET_ADMIN. Without this capability, or if PgBouncer connects to a port other than probe-port, ' +
+      'the tcp_* settings in the PgBouncer template end the hanging statements. With the template that ' +
+      'comes with pgcm, this takes 3 seconds.',
   }),
 
   // Commands for administrators
@@ -889,16 +895,15 @@ export const options = {
     default: 2_000,
     commands: ['failover', 'status'],
     explain:
-      'How long each node may take to answer the checks of pgcm failover, or the questions of pgcm ' +
-      'status. Clients are not paused yet and do not notice this.',
+      'How long each node may take to answer the checks of pgcm failover or pgcm status. Clients are not ' +
+      'paused during these checks.',
   }),
   'lock-timeout': option({
     kind: duration(),
     default: 5_000,
     commands: ['failover', 'cleanup'],
     explain:
-      'How long to wait while another failover holds the lock. Clients are not paused yet and do not ' +
-      'notice this.',
+      'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients.',
   }),
   'pause-timeout': option({
     kind: duration(),
@@ -914,10 +919,10 @@ export const options = {
     default: 25_000,
     commands: ['failover'],
     explain:
-      'The longest time that a switchover can keep clients paused. After this time, the pause ends, even if ' +
-      'the failover command has died. If there is still no new primary, statements fail. The value must be ' +
-      'smaller than the timeouts of the clients and than query_wait_timeout of PgBouncer (120s), otherwise ' +
-      'clients get errors earlier. 0 means no limit, and needs allow-endless-pause.',
+      'The longest time that a switchover can keep clients paused. After this time, the pause ends, even ' +
+      'if the failover command has died. If there is still no new primary, statements fail. Keep the value ' +
+      'below both the client timeouts and query_wait_timeout of PgBouncer (120s). Otherwise, clients can ' +
+      'get errors before the pause ends. 0 means no limit, and needs allow-endless-pause.',
   }),
   'allow-endless-pause': option({
     kind: boolean(),
@@ -935,7 +940,7 @@ export const options = {
     commands: ['failover'],
     explain:
       'How long the standby may take to become primary and accept writes. Clients wait meanwhile. After ' +
-      'this time, pgcm cancels the move, and clients continue on the node that accepts writes.',
+      'this time, pgcm cancels the move, and clients continue on whichever node accepts writes.',
   }),
   'checkpoint-timeout': option({
     kind: duration(),
@@ -976,8 +981,8 @@ export const options = {
     default: '',
     commands: ['failover'],
     explain:
-      'The new primary, by its name in the cluster manager. This member must have every acknowledged ' +
-      'commit. Defaults to the synchronous standby.',
+      'The member to promote. Use the name that it has in the cluster manager. This member must have every ' +
+      'acknowledged commit. Defaults to the synchronous standby.',
   }),
   'dry-run': option({
     kind: boolean(),
@@ -993,8 +998,8 @@ export const options = {
     default: false,
     commands: ['failover'],
     explain:
-      'Overrides findings whose only risk is that clients wait or get errors. Findings that could mean data ' +
-      'loss or split brain cannot be overridden.',
+      'Proceeds despite findings whose only risk is that clients wait or get errors. Findings that could ' +
+      'mean data loss or split brain cannot be overridden.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),
@@ -1025,7 +1030,8 @@ export const options = {
     commands: ['cleanup'],
     explain:
       'The id of a proxy that was removed for good. pgcm forgets this proxy, so pgcm failover stops ' +
-      'reporting it. Stop the proxy first: this does not work while it is still registered in etcd.',
+      'reporting it. Stop the proxy first, because pgcm cannot forget a proxy that is still registered in ' +
+      'etcd.',
   }),
   role: option({
     kind: choice('primary', 'replica'),
@@ -1078,9 +1084,10 @@ export const options = {
     commands: ['proxy'],
     onlyInFile: true,
     explain:
-      'Configuration files of other programs that also need the address of the primary, for example HAProxy. Each [[output]] ' +
-      'block in the TOML file has a template, a target file, a command that checks the file, and a ' +
-      'command that reloads the program. docs/outputs.md describes the keys.',
+      'Configuration files of other programs that also need the address of the primary, for example ' +
+      'HAProxy. Each [[output]] block in the TOML file has a template, a target file, a command that ' +
+      'checks the generated file, and a command that reloads the program. docs/outputs.md describes the ' +
+      'keys.',
   }),
 } as const;
 

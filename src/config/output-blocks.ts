@@ -5,7 +5,7 @@ import { didYouMean, suggest } from './suggest.js';
 
 export interface Field<T> {
   readonly kind: Kind<T>;
-  /** A key without a default is required. */
+  /** If this is undefined, the key must be set. */
   readonly default: { readonly value: T } | undefined;
   readonly explain: string;
 }
@@ -26,7 +26,7 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   template: field(path('refused'), 'The template file. docs/outputs.md lists the variables that it can use.'),
   file: field(
     path('refused'),
-    'The file that pgcm creates from the template. pgcm must be able to write to its folder.',
+    'The file that pgcm creates from the template. pgcm needs write access to the folder that contains this file.',
   ),
   owner: field(
     matching(
@@ -44,7 +44,7 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   ),
   check: field(
     command('needed'),
-    'A command that validates the new file before it is installed, written as ["program", "argument"]. {file} stands for the path of the new file. Exit ' +
+    'A command that validates the new file before pgcm installs it. Write the command as ["program", "argument"]. {file} stands for the path of the new file. Exit ' +
       'status 0 means that the file is valid. Otherwise pgcm keeps the old file. pgcm runs the program without a shell.',
     { value: [] },
   ),
@@ -57,7 +57,7 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   timeout: field(
     duration(),
     'The timeout for the "check" command and for the "reload" command. After this time, pgcm kills the command and tries again ' +
-      'later. Until then, the program that uses this file does not send its clients to the new primary. Other clients are ' +
+      'later. Until a retry succeeds, the program that uses this file does not send its clients to the new primary. Other clients are ' +
       'not affected.',
     { value: 10_000 },
   ),
@@ -69,7 +69,7 @@ function outputField(name: keyof OutputSettings): Field<unknown> {
   return outputFields[name];
 }
 
-/** All `[[output]]` blocks. They can only be in a TOML file. */
+/** The option type for the list of `[[output]]` blocks. This option can only be set in a TOML file. */
 export function outputBlocks(): Kind<readonly OutputSettings[]> {
   const refuse = (): Reading<never> => wrong('write this option as an [[output]] block in a TOML file');
   return {
@@ -127,7 +127,7 @@ function readBlock(table: Readonly<Record<string, unknown>>): {
 } {
   const wrongs = Object.keys(table)
     .filter((key) => !Object.hasOwn(outputFields, key))
-    .map((key) => `an [[output]] block has no key ${quote(key)}${didYouMean(suggest(key, fieldNames))}`);
+    .map((key) => `unknown [[output]] key ${quote(key)}${didYouMean(suggest(key, fieldNames))}`);
   const block: Record<string, unknown> = {};
   for (const name of fieldNames) {
     const { kind, default: fallback } = outputField(name);
@@ -152,7 +152,7 @@ function blockToml(block: OutputSettings): string {
   return ['[[output]]', ...lines].join('\n');
 }
 
-/** A program with its arguments. It must be an array, because pgcm does not split text as a shell does. */
+/** The option type for a command line. The value must be an array, because pgcm does no shell-style word splitting. */
 function command(placeholder: 'needed' | 'optional'): Kind<readonly string[]> {
   const base = text({ empty: 'allowed' }, 'COMMAND');
   const readToml = (value: unknown): Reading<readonly string[]> => {

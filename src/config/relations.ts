@@ -9,7 +9,7 @@ import type { Config, OptionName } from './options.js';
 interface Relation {
   readonly between: readonly OptionName[];
   /**
-   * If true, `pgcm show-config` skips this check. For example, that command must work even if a password is missing.
+   * If true, `pgcm show-config` skips this check. That command must work even if, say, a password is missing.
    */
   readonly onlyToRun?: boolean;
   /** @returns the problem, if there is one */
@@ -25,7 +25,7 @@ const needs = (given: OptionName, ...others: readonly OptionName[]): Relation =>
       : undefined,
 });
 
-/** Lines that the administrator can copy into the configuration file. */
+/** The choices for protecting the failover API. An error message shows them, ready to copy into the config file. */
 const protections = `
     # 1. a token: the same file on every Postgres node and wherever pgcm failover runs (openssl rand -hex 32)
     api-token-file = "/etc/pgcm/api-token"
@@ -94,7 +94,7 @@ export const relations: readonly Relation[] = [
     check: (config) => {
       const schemes = new Set(config['etcd-endpoints'].map((endpoint) => /^https:/i.test(endpoint)));
       return schemes.size > 1
-        ? 'etcd-endpoints mixes https:// and http://: use the same scheme for all members'
+        ? 'etcd-endpoints mixes https:// and http://: use the same scheme for all endpoints'
         : undefined;
     },
   },
@@ -182,7 +182,7 @@ export const relations: readonly Relation[] = [
   { ...needs('etcd-user', 'etcd-password', 'etcd-password-file'), onlyToRun: true },
 ];
 
-/** Finds URLs to which the password of this user would be sent without encryption. */
+/** Builds a check that reports each URL to which a password would be sent unencrypted. */
 function sentInClearText(
   user: 'etcd-user' | 'patroni-user',
   urls: 'etcd-endpoints' | 'patroni-urls',

@@ -28,7 +28,7 @@ export interface Candidate {
   readonly reading: Reading<unknown>;
 }
 
-/** All values from one source. pgcm does not start if there are problems. Warnings are only logged. */
+/** All values from one source. Any entry in `problems` prevents pgcm from starting. `warnings` are only logged. */
 export interface Source {
   readonly candidates: readonly Candidate[];
   readonly problems: readonly string[];

@@ -3,12 +3,12 @@ import { PgcmError } from './errors.js';
 /** A valid IP address that a client can connect to, in canonical form. */
 export type Address = string & { readonly __brand: 'Address' };
 
-/** Longest text of an IPv6 address (RFC 4291, with an embedded IPv4 part). */
+/** The maximum length of an IPv6 address as text (RFC 4291, with an embedded IPv4 part). */
 const MAX_LENGTH = 45;
 
 /**
- * Parses an address from another program, for example the primary's address in etcd. The result is written to
- * configuration files, so everything except a single usable address is refused.
+ * Parses an IP address received from another program, for example the primary's address in etcd. The result is written
+ * to configuration files, so everything except a single usable address is refused.
  *
  * @throws PgcmError `bad-address`
  */

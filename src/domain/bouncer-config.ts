@@ -3,10 +3,11 @@ import type { RouteView } from './route-view.js';
 
 /** Which databases in PgBouncer's configuration file point to the primary. */
 export interface Leads {
-  /** The databases that point to the primary, each with the host as it is written in the file. */
+  /** Maps each database that points to the primary to its `host=` value in the file. */
   readonly databases: ReadonlyMap<string, string>;
   /**
-   * The host of the entry `*`, if this host is the primary. PgBouncer uses `*` for databases without their own entry.
+   * The `host=` value of the entry `*`, if that entry points to the primary. PgBouncer uses `*` for databases without
+   * their own entry.
    */
   readonly otherwise: string | undefined;
   /** The names of all databases with their own entry. */
@@ -38,7 +39,7 @@ export interface BouncerConfig {
   /**
    * Renders the template and replaces the file if its text would change. If `write` fails, the old file stays
    * unchanged.
-   * @throws PgcmError `unavailable`, `timed-out`, `aborted`, `bad-template`
+   * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `bad-template`
    */
   write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig>;
 }

@@ -1,9 +1,9 @@
 import type { Milliseconds } from './time.js';
 
 /**
- * The value of server_login_retry (in seconds) while clients are paused. After a failed login, PgBouncer does not
- * connect again before this time is over (15 s by default), even if the server is already back. Logins fail during a
- * switchover, so the time must be short.
+ * The value of server_login_retry (in seconds) while clients are paused. After a failed login, PgBouncer waits this
+ * long (15 s by default) before it reconnects, even if the server is already back. PgBouncer's logins to PostgreSQL can
+ * fail during a switchover, so the delay must be short.
  */
 export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
 
@@ -18,7 +18,7 @@ export interface BouncerDatabase {
   /** Undefined for a unix socket (no host= in the configuration). */
   readonly host: string | undefined;
   readonly port: number;
-  /** Only true after a PAUSE of this single database. PgBouncer does not show a PAUSE of all databases. */
+  /** True only after `PAUSE <name>`. A global PAUSE does not show up in SHOW DATABASES. */
   readonly paused: boolean;
   /** If undefined, the global pool_mode applies. */
   readonly poolMode?: PoolMode | undefined;
@@ -40,8 +40,8 @@ export interface BouncerPool {
  * A PgBouncer process, controlled through its admin console. Calls run in parallel, so that a command that hangs does
  * not delay the next one.
  *
- * Errors: `unavailable` if the console cannot be reached, `refused` if PgBouncer refuses the command, `timed-out`,
- * `aborted`.
+ * The methods throw a PgcmError with the code `timed-out`, `aborted`, `unavailable` (the console cannot be reached) or
+ * `refused` (PgBouncer rejected the command).
  */
 export interface Bouncer {
   /** The socket path, which identifies this PgBouncer in messages. Example: `/var/run/postgresql/.s.PGSQL.6432`. */
@@ -52,9 +52,9 @@ export interface Bouncer {
   pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
 
   /**
-   * PAUSE. Returns when all open transactions have ended and new statements wait. Succeeds if PgBouncer is already
-   * paused, or if a database does not exist. If the call is aborted or times out, it cancels the pause before it
-   * throws, so that PgBouncer does not stay paused.
+   * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer
+   * is already paused, or if a database does not exist. If the call is aborted or times out, it cancels the pause
+   * before it throws, so that PgBouncer does not stay paused.
    */
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
 
@@ -67,12 +67,14 @@ export interface Bouncer {
   /** Resumes everything that is paused, even if an administrator has paused it. */
   resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'>;
 
-  /** RELOAD. PgBouncer reports success even for an invalid file, so verify the result with `databases`. */
+  /**
+   * Sends RELOAD. PgBouncer reports success even if pgbouncer.ini is invalid, so verify the result with `databases()`.
+   */
   reload(signal: AbortSignal): Promise<void>;
 
   /** The value of a setting, from SHOW CONFIG. */
   setting(name: string, signal: AbortSignal): Promise<string>;
 
-  /** SET name='value'. Valid until the next RELOAD. */
+  /** Sends SET name='value'. The change lasts until the next RELOAD. */
   set(name: string, value: string, signal: AbortSignal): Promise<void>;
 }

@@ -44,8 +44,8 @@ export interface Topology {
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
   /**
-   * If true, a switchover may also go to an asynchronous standby. Paused clients lose no commit, because
-   * `ClusterManager.switchover` first waits until this standby has all WAL.
+   * If true, a switchover may also go to an asynchronous standby. No commit is lost as long as clients are paused,
+   * because `ClusterManager.switchover` first waits until this standby has all WAL.
    */
   readonly asyncTargets?: boolean | undefined;
   /**
@@ -53,7 +53,7 @@ export interface Topology {
    * continue as soon as the address is published.
    */
   readonly provenRoutes?: boolean | undefined;
-  /** How long the cluster manager may take to replace a lost primary. */
+  /** The longest time that the cluster manager is expected to need to replace a lost primary. */
   readonly replacedWithin?: Milliseconds | undefined;
 }
 
@@ -70,9 +70,9 @@ export interface ClusterView {
   readonly addresses: ReadonlyMap<string, Address | PgcmError>;
 }
 
-/** An attempt to read a ClusterView. A failed attempt is an error, never an empty view. */
+/** The result of an attempt to read a ClusterView. A failure is reported as `failed`, never as an empty view. */
 export type ViewAttempt = {
-  /** When the attempt began, on the monotonic clock. The view may not show later changes. */
+  /** When the attempt began, on the monotonic clock. Changes after this time might be missing from the view. */
   readonly began: Milliseconds;
 } & (
   | { readonly kind: 'seen'; readonly view: ClusterView }
@@ -81,17 +81,17 @@ export type ViewAttempt = {
 
 /**
  * What pgcm expects to happen next. A ClusterManager that polls uses these hints to set its polling rate; others can
- * ignore them. Polls cost CPU time, so the rate may drop during a promotion. The rate is high when clients are waiting
- * for the result.
+ * ignore them. The rate may drop during a promotion, to leave more CPU time for PostgreSQL. The rate is high when
+ * clients are waiting for the result.
  */
 export type ClusterHint =
   /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
   | 'promotion-expected'
   /** The primary is about to move. Polls can wait, because pgcm learns the result from PostgreSQL and etcd. */
   | 'move-expected'
-  /** Clients wait until pgcm has read a new ClusterView and published the primary's address. */
+  /** Clients are waiting. They continue once pgcm has read a new ClusterView and published the primary's address. */
   | 'clients-wait'
-  /** The change is published in etcd, so fast polling is no longer needed. */
+  /** The new state of the cluster has been published in etcd, so fast polling is no longer needed. */
   | 'published'
   /** Publishing a ClusterView to etcd failed. The next attempt needs a new view. */
   | 'publishing-failed'
@@ -112,7 +112,7 @@ export interface ClusterManager {
   /** The name of the member on this host. If this host is not a member, returns a name that no member has. */
   localName(signal: AbortSignal): Promise<string>;
 
-  /** Gets a new view. @throws PgcmError `unavailable`, `timed-out`, `invalid-answer` */
+  /** Reads the cluster's state. @throws PgcmError with the code `unavailable`, `timed-out` or `invalid-answer` */
   look(signal: AbortSignal): Promise<ClusterView>;
 
   /**
@@ -146,7 +146,7 @@ export interface ClusterManager {
 
   /**
    * Lets the cluster manager start the old primary on this host, now as a standby. The caller has verified that the
-   * data on this host did not diverge. Returns when the start is requested.
+   * data on this host has not diverged from the new primary. Returns when the start is requested.
    */
   rejoin(signal: AbortSignal): Promise<void>;
 
@@ -156,16 +156,16 @@ export interface ClusterManager {
   /** The data directory on this host, or undefined if the cluster manager does not know it. */
   dataDirectory(signal: AbortSignal): Promise<string | undefined>;
 
-  /** Set if the members are on other hosts. Undefined if `pgcm supervise` runs on every database host. */
+  /** Present if pgcm accesses the members remotely. Undefined if `pgcm supervise` runs on every database host. */
   readonly remote?: RemoteMembers | undefined;
 
-  /** Set if this cluster manager is a part of pgcm. */
+  /** Present only if this cluster manager is built into pgcm. */
   readonly builtIn?: BuiltInManager | undefined;
 }
 
 /** A cluster manager that runs in this process. It restarts an old primary as a standby automatically. */
 export interface BuiltInManager {
-  /** Runs PostgreSQL on this host until the signal is aborted. PostgreSQL keeps running after that. */
+  /** Manages PostgreSQL on this host until the signal is aborted. The abort does not stop PostgreSQL. */
   readonly service: { readonly name: string; run(signal: AbortSignal): Promise<void> };
 
   /** Calls the listener each time this manager has promoted PostgreSQL. Clients are waiting at that moment. */

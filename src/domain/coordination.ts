@@ -6,7 +6,7 @@ import type { Address } from './address.js';
  */
 export interface ListedMember {
   readonly name: string;
-  /** A random ID that identifies the host, even if another host has the same member-name. */
+  /** A random ID that identifies the host, even if another host has the same `member-name` option. */
   readonly host: string;
   /** Where clients and other members reach PostgreSQL. */
   readonly address: Address;
@@ -37,8 +37,8 @@ export interface MemberReport {
    */
   readonly asks: number;
   /**
-   * The number of the last liveness check (see `asks`) that this primary has answered. It is 0 before the first answer,
-   * and on members that are not the primary.
+   * The sequence number of the last liveness check (see `asks`) that this primary has answered. It is 0 before the
+   * first answer, and on members that are not the primary.
    */
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
@@ -64,10 +64,10 @@ export interface Coordination {
 
 /** Stores the member list, the members' reports, the switchover requests and the maintenance flag in etcd. */
 export interface CoordinationStore {
-  /** A linearizable read. @throws PgcmError `unavailable`, `timed-out`, `aborted` */
+  /** Reads the current state (linearizable). @throws PgcmError with the code `unavailable`, `timed-out` or `aborted` */
   read(signal: AbortSignal): Promise<Coordination>;
 
-  /** Reports the current state immediately and after every change, like RouteStore.follow. */
+  /** Calls `onCoordination` with the current state, immediately and after every change, like RouteStore.follow. */
   follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void>;
 
   /** Adds a member to the list, or updates its entry. @throws PgcmError `conflict` if another host has this name */

@@ -14,7 +14,7 @@ export interface Situation {
   readonly candidates: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;
-  /** If true, commits block while no standby is entitled. If false, the primary commits without a standby. */
+  /** Applies while no standby is entitled. If true, all commits wait. If false, the primary commits on its own. */
   readonly strict: boolean;
 }
 

@@ -39,8 +39,8 @@ export const CLAIM_VALID: Milliseconds = 2_000;
 export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
- * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in agent-state-dir rather
- * than in the data directory, where pg_basebackup or pg_rewind would overwrite them.
+ * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in the folder set by the
+ * option `agent-state-dir`. In the data directory, pg_basebackup or pg_rewind would overwrite them.
  */
 export interface SeenRecord {
   readonly system: string;
@@ -81,9 +81,9 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 }
 
 /**
- * The result of a write. `in-doubt`: etcd may have applied the write, or may still apply it later. So a read that does
- * not show the write proves nothing. Once another write has changed the revision of the record, the delayed write can
- * no longer be applied.
+ * The result of a write. `in-doubt` means that etcd may have applied the write, or may still apply it later. So a read
+ * that does not show the write proves nothing. Once another write has changed the revision of the record, the delayed
+ * write can no longer be applied.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -91,16 +91,17 @@ export type EntitlementOutcome =
   | { readonly kind: 'in-doubt'; readonly why: string };
 
 export interface EntitlementStore {
-  /** A linearizable read. @throws PgcmError `unavailable`, `timed-out`, `aborted` */
+  /** A linearizable read. @throws PgcmError with the code `unavailable`, `timed-out` or `aborted` */
   read(signal: AbortSignal): Promise<EntitlementReading>;
 
-  /** Reports the record immediately and after every change, like RouteStore.follow. */
+  /** Calls `onReading` with the current record, and again after every change, like RouteStore.follow. */
   follow(onReading: (reading: EntitlementReading) => void, signal: AbortSignal): Promise<void>;
 
   /**
    * Writes the record if it still has the expected revision. Pass 0n if no record is expected to exist.
    * @param request the id of a request to move the primary. If that request was withdrawn, the write is refused.
-   * @throws PgcmError `unavailable`, `aborted`: the write was not applied, and will not be applied later
+   * @throws PgcmError with the code `unavailable` or `aborted`. In both cases, the write was not applied and never will
+   * be.
    */
   write(
     record: Entitlement,

@@ -63,7 +63,8 @@ export function describeError(error: unknown): string {
 
 function errorText(error: Error): string {
   if (error.message !== '') return error.message;
-  // If a host name has several addresses and connecting fails, the error has no message, only a list of errors.
+  // If a host name has several addresses and connecting fails, Node throws an AggregateError that has no message of its
+  // own.
   const all: readonly unknown[] = error instanceof AggregateError ? error.errors : [];
   const texts = all.map((one) => (one instanceof Error ? one.message : printable(one)));
   return [...new Set(texts)].join(', ') || error.name;

@@ -1,6 +1,6 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. One part of
- * some names is a placeholder, which `managerLog` replaces with the cluster manager in use. For example, a native
+ * The names of all events in the log. They must not change, because administrators filter logs by them. If an event
+ * name below mentions a cluster manager, `managerLog` substitutes the cluster manager in use. For example, a native
  * cluster logs `clusterManagerError` as `native.error`.
  */
 export const events = {

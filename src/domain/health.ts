@@ -1,4 +1,4 @@
-/** The answer to a health check. If the state is not known, the check fails. */
+/** The answer to a health check. If pgcm does not know the answer, the check fails. */
 export interface HealthAnswer {
   readonly ok: boolean;
   /** The reason, on one line. */

@@ -8,7 +8,7 @@ import type { Milliseconds } from './time.js';
 
 /** A walsender of the primary, from pg_stat_replication. */
 export interface WalSender {
-  /** application_name. Usually the name of the standby in the cluster manager. */
+  /** The standby's application_name. This is usually also its name in the cluster manager. */
   readonly name: string;
   readonly address: string | undefined;
   /** streaming, catchup, startup, backup, stopping */
@@ -40,7 +40,7 @@ export interface OpenTransaction {
 
 /** What PostgreSQL on a node reports about itself. */
 export interface PostgresInspection {
-  /** Decimal digits, because the value can be too large for the type `number`. */
+  /** A decimal string, because the value can be too large for the type `number`. */
   readonly systemIdentifier: string;
   readonly inRecovery: boolean;
   readonly timeline: number;
@@ -77,8 +77,8 @@ export interface ManagerInspection {
   readonly topology: Topology;
   readonly obstacles: readonly Obstacle[];
   /**
-   * The ids of switchovers that still have a request to move the primary stored in the cluster manager. See
-   * ClusterManager.leftovers.
+   * A switchover stores its move request in the cluster manager. These are the ids of the switchovers whose requests
+   * are still there. See ClusterManager.leftovers.
    */
   readonly moves: readonly string[];
 }

@@ -26,8 +26,8 @@ export interface MandateCheck {
   /**
    * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if a failover of
    * pgsql-cluster-manager holds the lock. Accepts any other sender if no switchover of pgcm holds the lock.
-   * @throws PgcmError `lock-lost` if the request is refused (the message names the lock holder's host), or
-   * `unavailable` or `timed-out` if etcd does not answer
+   * @throws PgcmError with the code `lock-lost` if the request is refused (the message names the lock holder's host).
+   * If etcd does not answer, the code is `unavailable` or `timed-out`.
    */
   verify(whom: OnBehalfOf, signal: AbortSignal): Promise<void>;
 }

@@ -83,10 +83,11 @@ export interface NodeService {
    */
   migrate(member: string | undefined, mandate: Mandate | undefined, signal: AbortSignal): Promise<Located>;
   /**
-   * Cancels one switchover's request to move the primary. Without `mandate`, cancels the requests of all switchovers.
+   * Cancels the calling switchover's request to move the primary. Without `mandate`, cancels the requests of all
+   * switchovers.
    */
   unmigrate(mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
-  /** @param wait if PostgreSQL is in recovery, wait this long for its promotion */
+  /** Returns the state of PostgreSQL. If it is in recovery, first waits up to `wait` ms for its promotion. */
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;
   /** Runs CHECKPOINT on this node. */
   checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void>;
@@ -94,7 +95,10 @@ export interface NodeService {
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;
   /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
-  /** The same API for a member on another host. Missing if `pgcm supervise` handles requests only for its own host. */
+  /**
+   * Returns this API for a member on another host. This method is absent if `pgcm supervise` handles requests only for
+   * its own host.
+   */
   on?(member: string): Partial<NodeService>;
 }
 
@@ -105,7 +109,7 @@ export interface NodeService {
 export interface NodeApi {
   /** host:port, for messages. */
   readonly endpoint: string;
-  /** When the certificate of this API expires. Undefined without TLS, or before the first answer. */
+  /** The expiry date of the node's TLS certificate. Undefined without TLS, or before the first answer. */
   readonly certificateExpires?: () => Date | undefined;
   /**
    * True if more than one `pgcm supervise` can handle requests for this member. If one does not answer, pgcm asks the
@@ -141,7 +145,9 @@ export interface NodeApi {
   ): Promise<readonly Terminated[]>;
   /** Takes at most `order.timeout`, and a little more for the answer. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
-  /** The same API for a member on another host. See NodeInspection.members. */
+  /**
+   * Returns a client whose calls this node handles on behalf of a member on another host. See NodeInspection.members.
+   */
   on?(member: string): NodeApi;
   close(): void;
 }

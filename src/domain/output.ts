@@ -1,7 +1,7 @@
 import type { RouteView } from './route-view.js';
 import type { Milliseconds } from './time.js';
 
-/** One `[[output]]` section of pgcm's configuration file. */
+/** One `[[output]]` section of pgcm's configuration. It tells pgcm to generate `file` from `template`. */
 export interface OutputSettings {
   readonly name: string;
   readonly template: string;
@@ -37,15 +37,18 @@ export interface Output {
   /**
    * Renders the template. If the file would change, `apply` checks the new file, replaces the old file, and reloads the
    * program. If a step before the replacement fails, the old file stays. If the reload fails, the next call retries it.
-   * @throws PgcmError `bad-template`, `refused` by the check, `unavailable`, `timed-out`, `aborted`
+   * @throws PgcmError with the code `bad-template`, `unavailable`, `timed-out`, `aborted`, or `refused` (the check
+   * failed)
    */
   apply(view: RouteView, signal: AbortSignal): Promise<AppliedOutput>;
 }
 
 export interface AppliedOutput {
   readonly outcome: 'written' | 'unchanged';
-  /** The program was reloaded. */
+  /** True if `apply` reloaded the program that reads the file. */
   readonly reloaded: boolean;
-  /** Set if the template is invalid now, and says why. In that case, pgcm has used the last valid template. */
+  /**
+   * Why the template is invalid, or undefined if it is valid. While it is invalid, pgcm uses the last valid version.
+   */
   readonly staleTemplate: string | undefined;
 }

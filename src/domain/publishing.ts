@@ -1,8 +1,9 @@
 import type { PublishedTopology } from './switchover.js';
 
 /**
- * A published topology (the state of all members) must never be replaced by an older topology, for example by a delayed
- * write from a stalled process. Returns why `next` must not replace `published`, or undefined if it may.
+ * The topology (the state of all members) that is published in etcd must never be replaced by an older topology, for
+ * example by a delayed write from a stalled process. Returns why `next` must not replace `published`, or undefined if
+ * it may.
  *
  * System identifiers begin with the time of initdb, so a larger system identifier belongs to a newer cluster. A
  * timeline has only one primary. So `next` is also refused if the two topologies show different running primaries on

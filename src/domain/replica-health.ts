@@ -9,13 +9,12 @@ export interface StandbyHealth {
   readonly silentSince: Milliseconds | undefined;
 }
 
-/** The key is the name of the member. */
+/** The health of each standby, keyed by member name. */
 export type ReplicaHealth = ReadonlyMap<string, StandbyHealth>;
 
 /**
- * A standby is silent if it is up, but its lag and sync state are unknown. After a switchover, standbys are
- * silent for some seconds, until they follow the new primary. This constant is the grace period before a silent standby
- * counts as unhealthy.
+ * How long a standby may be silent before it counts as unhealthy. "Silent" means that it is up, but its lag and sync
+ * state are unknown. After a switchover, standbys are silent for a few seconds, until they follow the new primary.
  */
 const SILENCE_ALLOWED: Milliseconds = 30_000;
 

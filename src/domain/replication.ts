@@ -14,7 +14,7 @@ export interface PrimaryIdentity {
 /** The connection of a standby, from pg_stat_replication. */
 export interface Walsender {
   readonly pid: number;
-  /** When the walsender was started. The pid and this time identify the walsender. */
+  /** When the walsender was started. Together with the pid, it identifies the walsender. */
   readonly started: string;
   /** application_name. Normally the name of the standby in the cluster manager. */
   readonly name: string;
@@ -24,8 +24,8 @@ export interface Walsender {
   /** streaming, catchup, startup, backup, stopping */
   readonly state: string;
   /**
-   * sync_priority: the place of the standby in synchronous_standby_names. The walsender may still use an older value of
-   * that setting. 0 means that the standby is not in the list, so commits do not wait for it.
+   * sync_priority: the place of the standby in synchronous_standby_names. 0 means that the standby is not in the list,
+   * so commits do not wait for it. The value is stale until the walsender has reloaded the setting.
    */
   readonly place: number;
   /**
@@ -43,8 +43,8 @@ export interface Walsender {
 }
 
 /**
- * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby has
- * more WAL of the old timeline than this primary has. Until pg_rewind has repaired the standby, it keeps reconnecting,
+ * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby got
+ * further on the old timeline than this primary did. Until pg_rewind has repaired the standby, it keeps reconnecting,
  * for a few milliseconds each time. PostgreSQL trusts the reports of such a standby, and would acknowledge commits that
  * the standby does not have.
  */
@@ -80,7 +80,7 @@ export interface ReplicationSession {
   lock(signal: AbortSignal): Promise<void>;
   look(signal: AbortSignal): Promise<ReplicationLook>;
   /**
-   * Changes synchronous_standby_names. Returns when this session uses the new value. Other processes of PostgreSQL may
+   * Changes synchronous_standby_names. Waits until this session sees the new value. Other processes of PostgreSQL may
    * pick it up slightly later.
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;

@@ -1,6 +1,9 @@
 import type { Address } from './address.js';
 
-/** Sends queries to the PostgreSQL at an address, as a client does. Errors: `unavailable`, `timed-out`, `aborted`. */
+/**
+ * Sends queries to the PostgreSQL at an address, as a client does. On failure, it throws a PgcmError with the code
+ * `unavailable`, `timed-out` or `aborted`.
+ */
 export interface RouteProbe {
   /** Whether PostgreSQL accepts writes: it is not in recovery, and assigns a transaction id. */
   takesWrites(address: Address, signal: AbortSignal): Promise<boolean>;
@@ -26,6 +29,6 @@ export type ProbeFinding =
 
 /** Finds out the state of the primary. */
 export interface LifeProbe {
-  /** @throws PgcmError `aborted`. All other failures are returned as a ProbeFinding. */
+  /** @throws PgcmError with the code `aborted`. All other failures are returned as a ProbeFinding. */
   find(address: Address, signal: AbortSignal): Promise<ProbeFinding>;
 }

@@ -40,13 +40,12 @@ export interface RouteView {
 /** Where read-only clients are sent while no standby is healthy. */
 export type ReplicaFallback = 'none' | 'primary';
 
-/** Valid as a host name and as a server name in HAProxy. */
+/** Matches names that are valid both as an HAProxy server name and as a host name. */
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 /**
  * Combines the route (the published address of the primary) and the topology (the published state of all members). They
- * are read separately, so one of them may be newer. Only the member with the address of the route counts as the
- * primary.
+ * are read separately, so one of them may be newer. If they disagree about the primary, the route wins.
  */
 export function routeView(
   host: Address,
@@ -95,8 +94,8 @@ function viewed(member: PublishedMember, host: Address, health: ReplicaHealth): 
   }
   const address = parseAddress(member.address);
   const isPrimary = address === host;
-  // The topology may show this member as the primary, although the route has another address. Then the member is being
-  // promoted or stopped.
+  // If the topology shows this member as the primary but the route points elsewhere, the member is being promoted or
+  // stopped.
   const role = isPrimary ? 'primary' : member.role === 'primary' ? 'unknown' : member.role;
   const isHealthy = role === 'standby' && health.get(name)?.healthy === true;
   return { name, address, role, syncState, lag, healthy: isPrimary || isHealthy };

@@ -7,5 +7,5 @@ export interface Route {
   readonly revision: Revision;
 }
 
-/** A revision of etcd, which is a 64-bit integer. */
+/** An etcd revision: a 64-bit counter that etcd increments with every write. */
 export type Revision = bigint;

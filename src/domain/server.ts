@@ -17,14 +17,14 @@ export interface StandbyData {
  * What is in the data directory of this member, and which processes use it.
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
- * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. `start` refuses this data.
- *   `isIntact` is true if `rewind` was refused before it changed anything. In that case, the data may hold changes that
- *   no other member has.
+ * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. The method `start` refuses to use this
+ *   data. `isIntact` is true if `rewind` was refused before it changed anything. In that case, the data may hold
+ *   changes that no other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
- * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if it was launched by the method
- *   `start`, which always starts a standby with a barrier. The barrier is a value of synchronous_standby_names that no
- *   standby matches. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
+ * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
+ *   method `start`, which always starts a standby with a barrier. The barrier is a value of synchronous_standby_names
+ *   that no standby matches. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
  */
 export type ServerState =
   | { readonly kind: 'empty'; readonly lost?: LostData | undefined }
@@ -44,9 +44,9 @@ export type Comparison =
   /** The primary has all changes that this member has. So this member can stream from the primary. */
   | { readonly kind: 'fits' }
   /**
-   * This member has WAL that the primary never had. `rewind` may repair the data. If that fails, `copy` replaces the
-   * data. `needsCopy` is set if the primary has removed WAL that this member still needs. In that case, `rewind` cannot
-   * help.
+   * This member has WAL that the primary never had. `rewind` might be able to repair the data. If that fails, `copy`
+   * replaces the data. `needsCopy` marks a case in which `rewind` cannot help: the primary has removed WAL that this
+   * member still needs.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
   /** pgcm could not compare the data, for example because the primary did not answer. */
@@ -60,8 +60,8 @@ export interface CopyProgress {
 }
 
 /**
- * The PostgreSQL of this member. Most methods change the data directory, or start and stop processes. So only one
- * method may run at a time. The exceptions are `look` and `compare`, which may always be called.
+ * Controls the PostgreSQL server of this member. Most methods change the data directory, or start and stop processes.
+ * So only one method may run at a time. The exceptions are `look` and `compare`, which may always be called.
  *
  * If a method is interrupted, `look` describes the state of the data, and the next method can start from this state.
  * This is also true if pgcm is killed, or if the host loses power.
@@ -74,7 +74,7 @@ export interface Server {
   look(signal: AbortSignal): Promise<ServerState>;
 
   /**
-   * Creates a new database cluster with checksums, and the roles that pgcm needs. Does not start PostgreSQL.
+   * Runs initdb with data checksums, and creates the roles that pgcm needs. Does not start PostgreSQL.
    * @returns the system identifier
    * @throws PgcmError `refused` if the data directory is not empty
    */
@@ -100,8 +100,9 @@ export interface Server {
   rewind(from: Upstream, signal: AbortSignal): Promise<void>;
 
   /**
-   * Starts PostgreSQL as a standby, even if it was a primary before. Waits until PostgreSQL accepts connections, but
-   * only for a few seconds, because it may have a lot of WAL to replay first. PostgreSQL keeps running when pgcm exits.
+   * Starts PostgreSQL as a standby, even if it was a primary before. Waits up to a few seconds for PostgreSQL to accept
+   * connections. If there is a lot of WAL to replay, PostgreSQL can still be starting when this method returns.
+   * PostgreSQL keeps running when pgcm exits.
    * @param from the server to stream from, or undefined if there is none
    */
   start(from: Upstream | undefined, signal: AbortSignal): Promise<void>;
@@ -123,16 +124,16 @@ export interface Server {
   promote(timeline: number, signal: AbortSignal): Promise<bigint>;
 
   /**
-   * Stops PostgreSQL. Returns when no process uses the data any more. `fast` first writes a checkpoint, which can take
-   * long. `immediate` writes no checkpoint, so that another member can be promoted sooner. Neither of them loses an
-   * acknowledged commit.
+   * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which
+   * can be slow. `immediate` writes no checkpoint, so that another member can be promoted sooner. Neither of them loses
+   * an acknowledged commit.
    */
   stop(mode: 'fast' | 'immediate', signal: AbortSignal): Promise<void>;
 
   /**
    * Makes sure that there is a replication slot for each of these members, so that PostgreSQL keeps the WAL that they
-   * still need. On a standby, moves each slot to the position of the slot with the same name on `primary`. Drops
-   * the slots of members that no longer exist.
+   * still need. On a standby, advances each slot to the position of the slot with the same name on `primary`. Drops the
+   * slots of members that no longer exist.
    * @param primary undefined if this member is the primary
    */
   keepSlots(members: readonly string[], primary: Upstream | undefined, signal: AbortSignal): Promise<void>;

@@ -18,8 +18,8 @@ export type RouteReading = (
   | { readonly kind: 'bad'; readonly why: string; readonly revision: Revision }
 ) & {
   /**
-   * Set if etcd was restored from a backup after the previous read. The route may then point to a former primary until
-   * supervise publishes it again. Do not compare the revision of this reading with earlier revisions.
+   * True if etcd was restored from a backup after the previous read. The route may then point to a former primary until
+   * `pgcm supervise` publishes it again. Do not compare the revision of this reading with earlier revisions.
    */
   readonly restored?: true;
 };
@@ -37,9 +37,10 @@ export interface RouteStore {
   read(signal: AbortSignal): Promise<RouteReading>;
 
   /**
-   * Writes the address if the key still has the expected revision (0n: the key does not exist). This check stops a
-   * process that wakes from a freeze from publishing a stale address. The call is safe to retry if the reply was lost.
-   * @throws PgcmError `unavailable`, `timed-out`, `aborted`: try again with the same revision
+   * Writes the address if the key still has the expected revision (0n: the key does not exist). Without this check, a
+   * process that was frozen could wake up and publish a stale address. The call is safe to retry if the reply was lost.
+   * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`. The caller can retry with the same
+   * revision.
    */
   publish(address: Address, expected: Revision, signal: AbortSignal): Promise<PublishOutcome>;
 
@@ -90,8 +91,8 @@ export interface HeldLock {
   /** The etcd revision at which the lock's key was created. A later holder has a larger revision. */
   readonly revision: Revision;
   /**
-   * This signal is aborted with a `lock-lost` error before somebody else can get the lock. Read this property again
-   * before each action that needs the lock: each read checks whether the lease has run out.
+   * Aborted with a `lock-lost` error when the lock is lost, and before another process can acquire it. Read this
+   * property again before each action that needs the lock: each read checks whether the lease has run out.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
@@ -124,7 +125,7 @@ export interface LockView {
  * with the failover lock.
  */
 export interface PauseRequests {
-  /** A linearizable read. @throws PgcmError `invalid-answer` for an invalid request */
+  /** A linearizable read. @throws PgcmError `invalid-answer` if the pause request in etcd is invalid */
   read(signal: AbortSignal): Promise<PauseRequest | undefined>;
 
   /**
@@ -177,7 +178,7 @@ export interface Registration<T> {
   run(signal: AbortSignal): Promise<void>;
 }
 
-/** The topology (the state of all members), as supervise publishes it. */
+/** The topology (the state of all members), as `pgcm supervise` publishes it. */
 export interface TopologyStore {
   /** A linearizable read. @throws PgcmError `invalid-answer` for an invalid topology */
   read(signal: AbortSignal): Promise<PublishedTopology | undefined>;
@@ -235,7 +236,7 @@ export interface HistoryFeed {
 
 /** The reports of the last 100 switchovers. */
 export interface HistoryStore {
-  /** Also deletes the oldest reports if there are more than 100. */
+  /** Adds a report, and deletes the oldest ones if there are more than 100. */
   add(report: SwitchoverReport, signal: AbortSignal): Promise<void>;
   list(signal: AbortSignal): Promise<HistoryListing>;
 }

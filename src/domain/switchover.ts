@@ -17,11 +17,14 @@ import type { Milliseconds } from './time.js';
 export interface PauseRequest {
   readonly id: string;
   readonly phase: 'pause' | 'release' | 'abort';
-  /** The etcd revision of the route to the new primary. Any later route also counts. Only set in phase `release`. */
+  /**
+   * The etcd revision of the route to the new primary. Clients continue once PgBouncer uses this route or a later one.
+   * This field is only set in phase `release`.
+   */
   readonly release: Revision | undefined;
   /**
-   * If set, clients continue as soon as PgBouncer uses a route of this revision or later. Left undefined if the new
-   * primary might be published before it accepts writes. Clients then wait for phase `release`.
+   * Lets clients continue before phase `release`, as soon as PgBouncer uses a route with this etcd revision or a later
+   * one. This field is left undefined if the new primary might be published before it accepts writes.
    */
   readonly next: Revision | undefined;
   /** The time limit for the pause. Each proxy starts its timer when it first sees the `id` of this request. */
@@ -62,7 +65,7 @@ export interface ProxyState {
   readonly error: string;
 }
 
-/** A proxy that has registered in etcd at least once. It may no longer exist. */
+/** A proxy that has registered in etcd at least once. The proxy might have been removed since then. */
 export interface SeenProxy {
   readonly id: string;
   readonly host: string;
@@ -93,7 +96,7 @@ export interface StepReport {
   readonly error: string;
 }
 
-/** Steps that pgcm looks for in the reports of earlier switchovers. These names must not change. */
+/** These step names must not change, because pgcm looks for them in the stored reports of earlier switchovers. */
 export const reportedSteps = { release: 'release', rejoin: 'rejoin' } as const;
 
 /** The possible values of `SwitchoverReport.outcome`. */
@@ -110,7 +113,7 @@ export const switchoverOutcomes = [
 /** The report of a finished or failed switchover. */
 export interface SwitchoverReport {
   readonly id: string;
-  /** The host on which the command ran. */
+  /** The host on which `pgcm failover` ran. */
   readonly host: string;
   readonly pid: number;
   /** A timestamp in RFC 3339 format. */

@@ -16,9 +16,9 @@ const NEVER_REACHED = 1_000;
 export const MOST_STANDBYS = 8;
 
 /**
- * In a barrier, this many dummy names come before the real standbys. So a standby's sync_priority is above 8 in a
- * barrier, and at most 8 in a normal list. That is how pgcm can tell from pg_stat_replication whether a walsender
- * already uses the barrier.
+ * In a barrier, this many dummy names come before the real standbys. A standby's sync_priority is its position in the
+ * list. So it is above 8 in a barrier, and at most 8 in a normal list. That is how pgcm can tell from
+ * pg_stat_replication whether a walsender already uses the barrier.
  */
 const PLACES_BEFORE = MOST_STANDBYS;
 

@@ -33,7 +33,10 @@ const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as c
   string
 >;
 
-/** Changes the members and the users of etcd. All errors are PgcmErrors: `unavailable`, `timed-out`, `aborted`. */
+/**
+ * Manages etcd's members, users and roles. On failure, the methods throw a PgcmError with the code `unavailable`,
+ * `timed-out` or `aborted`.
+ */
 export class EtcdAdmin {
   readonly #etcd: Etcd;
 
@@ -69,8 +72,8 @@ export class EtcdAdmin {
   }
 
   /**
-   * A member that removes itself may stop before it answers. The call is then retried on another member, which answers
-   * "member not found". That counts as success.
+   * Removes an etcd member. If that member handles the call itself, it may stop before it answers. The call is then
+   * retried on another member, which answers "member not found". That counts as success.
    */
   async remove({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
     const call = { ...cluster('memberRemove', { ID: id }), what: `remove the member ${name}` };

@@ -30,7 +30,10 @@ export const etcdRights = {
   'show-uri': { read: ['route', 'topology'] },
 } as const satisfies Readonly<Record<string, Rights>>;
 
-/** For hosts with `pgcm proxy` and `pgcm status`. Such a host cannot change the address of the primary. */
+/**
+ * The rights of an application host, which runs `pgcm proxy` and `pgcm status`. Such a host cannot change the address
+ * of the primary.
+ */
 export const appHostRights: Rights = {
   readwrite: ['proxies', 'proxiesSeen'],
   read: etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),

@@ -8,7 +8,9 @@ import { PgcmError } from '../domain/errors.js';
 import type { Certificates, Pem } from '../util/certificates.js';
 import type { TlsHost } from '../util/tls-host.js';
 
-/** Who may use the API. If neither a token nor certificates are set, everybody who can connect may use the API. */
+/**
+ * Who may use the failover API. If neither a token nor certificates are set, everybody who can connect may use the API.
+ */
 export interface ApiAccess {
   /** Every call must contain this token. */
   readonly token?: string | undefined;
@@ -16,7 +18,8 @@ export interface ApiAccess {
 }
 
 /**
- * Only clients with a certificate signed by the CA can connect. The name in the certificate decides what they may do.
+ * The TLS settings of the server. Only clients with a certificate signed by the CA can connect. The name in the
+ * certificate decides what they may do.
  */
 export interface ServerTls {
   readonly certificates: Certificates;

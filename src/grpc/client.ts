@@ -171,7 +171,8 @@ function changers(
 function pauseMessage({ timeout, expiry }: PauseOrder): object {
   const expiryMs = expiry === 'never' ? 0 : expiry;
   return {
-    // Older servers read whole seconds. Round up, so that a short time does not become 0, which they treat specially.
+    // Older servers read only these two fields, which are in whole seconds. Round up, because 0 has a special meaning
+    // for these servers.
     timeout: Math.ceil(timeout / 1_000),
     expiry: Math.ceil(expiryMs / 1_000),
     timeout_ms: span(timeout),
@@ -180,7 +181,7 @@ function pauseMessage({ timeout, expiry }: PauseOrder): object {
   };
 }
 
-/** Rounds up to whole milliseconds, because the server treats 0 as a missing value. */
+/** Rounds up to whole milliseconds. Rounding down could give 0, which the server treats as a missing value. */
 function span(ms: Milliseconds): string {
   return String(Math.ceil(ms));
 }

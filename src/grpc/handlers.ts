@@ -48,7 +48,7 @@ type Call = grpc.ServerUnaryCall<unknown, object>;
 /** Hooks that run before and after each gRPC call. */
 export interface CallHost {
   readonly log: Log;
-  /** @throws PgcmError if the caller may not use the API */
+  /** @throws PgcmError if the caller is not allowed to use the API */
   readonly admit: (call: Call) => Caller;
   /** Called when an authenticated call begins. @returns a function to run when the call finishes */
   readonly begin: (call: Call) => () => void;
@@ -87,7 +87,7 @@ function changing<S extends z.ZodType>(rpc: string, log: Log, handle: Handle<S>)
   };
 }
 
-/** Calls that return the state of the node. */
+/** Handlers for the calls that return the state of the node. */
 function observers(node: Partial<NodeService>, unary: Unary): Handlers {
   return {
     health_check: unary('health_check', anything, async (_request, signal, call) =>
@@ -108,8 +108,8 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
-      // Read-only callers may not send a probe, because it has side effects. On a primary, it consumes a transaction
-      // ID. On a standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
+      // Refuse read-only callers, because a probe has side effects. On a primary, it consumes a transaction ID. On a
+      // standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
       requireOperator(caller, 'probe');
       const { inRecovery, timeline, takesWrites } = await serviceWith(node, 'probe', call).probe(
         wait_ms,
@@ -120,7 +120,7 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
   };
 }
 
-/** Calls that change something. */
+/** Handlers for the calls that change something. */
 function changers(node: Partial<NodeService>, unary: Unary): Handlers {
   return {
     pause: unary('pause', pauseRequest, async (request, signal, call) => {

@@ -7,7 +7,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { runWithDeadline } from '../util/deadline.js';
 
 export interface Listening {
-  /** 0 for a unix socket. */
+  /** The TCP port, or 0 for a unix socket. */
   readonly port: number;
   /** Stops accepting connections. Connections that are already open stay open. */
   close(): void;
@@ -15,7 +15,7 @@ export interface Listening {
 
 type OnConnection = (socket: Socket) => void;
 
-/** @param bindAddress host:port or unix:/path. @throws PgcmError `port-in-use`, `unavailable` */
+/** Listens on host:port or unix:/path. @throws PgcmError with the code `port-in-use` or `unavailable` */
 export function listen(
   bindAddress: string,
   onConnection: OnConnection,
@@ -108,8 +108,7 @@ function listenOne(where: ListenOptions, onConnection: OnConnection): Promise<Se
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Listens on a unix socket. Only the user that runs pgcm and the group of this user may connect. A stale socket file is
- * deleted first.
+ * Listens on a unix socket. Only the socket's owner and group can connect. A stale socket file is deleted first.
  */
 async function listenUnix(path: string, onConnection: OnConnection, signal: AbortSignal): Promise<Listening> {
   await mkdir(dirname(path), { recursive: true, mode: 0o755 });

@@ -3,8 +3,8 @@ import { PgcmError } from '../domain/errors.js';
 import type { Mandate } from '../domain/mandate.js';
 
 /**
- * The messages of proto/failover.proto. proto-loader silently converts invalid values, such as numbers that are too
- * large. So every received message is checked here.
+ * Schemas for the messages in proto/failover.proto. Every received message is validated here, because the library
+ * proto-loader silently coerces invalid values, such as numbers that are too large.
  */
 const status = z.enum(['UNKNOWN', 'HEALTHY', 'UNHEALTHY']);
 
@@ -24,7 +24,7 @@ export const name = z.string().max(256);
  */
 const switchover = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/);
 
-/** The mandate names the switchover that sent the request. proto-loader represents a missing mandate as null. */
+/** A mandate identifies the switchover that sent the request. proto-loader represents a missing mandate as null. */
 const mandate = z
   .object({
     switchover,
@@ -103,7 +103,10 @@ export const rejoinResponse = z.object({
 
 export const anything = z.object({});
 
-/** The gRPC metadata key that names the member that a call is for. It is set if that member is on another host. */
+/**
+ * The gRPC metadata key for the name of the member that a call is about. It is set only if that member is not on the
+ * gRPC server's host.
+ */
 export const MEMBER = 'pgcm-member';
 
 /** Builds the `mandate` field of a request. Omits the field if `sent` is undefined. */
@@ -113,7 +116,7 @@ export function mandateMessage(sent: Mandate | undefined): { mandate?: object } 
   return { mandate: { switchover: id, lock_revision: String(lockRevision), no_rejoin: noRejoin } };
 }
 
-/** @throws PgcmError `invalid-answer` that names the invalid fields */
+/** @throws PgcmError with the code `invalid-answer`. The error message lists the invalid fields. */
 export function parseMessage<T extends z.ZodType>(schema: T, message: unknown, what: string): z.output<T> {
   const parsed = schema.safeParse(message);
   if (parsed.success) return parsed.data;

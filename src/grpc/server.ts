@@ -31,10 +31,10 @@ export interface ApiServer extends Service {
 /** How long a shutdown waits for running calls before it cancels them, in ms. */
 const SHUTDOWN_GRACE = 2_000;
 
-/** The maximum number of connections. The commands failover, status and cleanup need far fewer connections. */
+/** The maximum number of connections. `pgcm failover`, `pgcm status` and `pgcm cleanup` need far fewer. */
 const MOST_CONNECTIONS = 128;
 
-/** Limits for one connection. The longest request has a few hundred bytes. */
+/** Limits for one connection. The largest valid request is only a few hundred bytes. */
 const LIMITS: grpc.ServerOptions = {
   'grpc.max_receive_message_length': 16 * 1_024,
   'grpc.max_concurrent_streams': 16,
@@ -128,9 +128,9 @@ class Connections {
   }
 
   /**
-   * Called when an authenticated call begins.
+   * Marks a connection as busy with an authenticated RPC, so that it is not closed to make room for a new one.
    * @param peer the address and port of the caller
-   * @returns a function to call when the call has ended
+   * @returns a function to call when the RPC has ended
    */
   begin(peer: string): () => void {
     const socket = this.#byPeer.get(peer);

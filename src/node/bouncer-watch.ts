@@ -35,7 +35,7 @@ export class BouncerWatch implements Service {
     return this.#news;
   }
 
-  /** When the last successful check began. A check is successful if all PgBouncers answer. */
+  /** The start time of the last check in which all PgBouncers answered. */
   get answeredAt(): Milliseconds | undefined {
     return this.#answeredAt;
   }

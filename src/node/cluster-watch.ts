@@ -15,7 +15,7 @@ export class ClusterWatch {
   /** The result of the last successful query to the cluster manager. */
   #seen: { readonly view: ClusterView; readonly began: Milliseconds } | undefined;
 
-  /** @param allows whether clients may be sent to this address (route-allow) */
+  /** @param allows returns true if the option route-allow permits sending clients to the given address */
   constructor(manager: Pick<ClusterManager, 'follow'>, allows: (address: Address) => boolean = () => true) {
     this.#manager = manager;
     this.#allows = allows;
@@ -44,7 +44,7 @@ export class ClusterWatch {
   }
 
   /**
-   * @param view by default the newest view
+   * Looks up the address of `member` in `view`, which defaults to the newest view.
    * @throws PgcmError when the address is not known or not allowed
    */
   addressOf(member: string, view = this.#seen?.view): Address {
@@ -62,7 +62,7 @@ export class ClusterWatch {
     );
   }
 
-  /** The address of this member. Undefined if the address is not known, or is outside of route-allow. */
+  /** Returns the address of `member`, or undefined if it is unknown or route-allow does not permit it. */
   known(member: string): Address | undefined {
     const found = this.#seen?.view.addresses.get(member);
     return found === undefined || found instanceof PgcmError || !this.#allows(found) ? undefined : found;

@@ -71,8 +71,8 @@ interface Publishing {
 }
 
 /**
- * How long a CHECKPOINT may take. ReplicationManager, which manages the synchronous standbys, may have to wait for a
- * CHECKPOINT. So its loop gets this much extra time before it counts as stuck.
+ * Extra time before ReplicationManager (which manages the synchronous standbys) is considered stuck, because it
+ * sometimes has to wait for a slow CHECKPOINT.
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 
@@ -109,7 +109,7 @@ export function superviseDaemon(outside: SuperviseSurroundings): SuperviseDaemon
   return { ...publishing, node, keeper, janitor, services };
 }
 
-/** The parts that find out which member is the primary, and publish its address. */
+/** Creates the components that detect the primary and publish its address. */
 function publishingParts(
   outside: SuperviseSurroundings,
   localName: (signal: AbortSignal) => Promise<string>,
@@ -157,7 +157,7 @@ function publishingParts(
   return { cluster, monitor, publisher, topologies, replication };
 }
 
-/** The parts that pause and resume the PgBouncers on this host. */
+/** Creates the components that pause and resume the PgBouncers on this host. */
 function pausingParts(
   { bouncers: all, proxy, bouncerTimeout, log }: SuperviseSurroundings,
   publisher: Publisher,

@@ -3,9 +3,9 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 
 /**
- * The route is the address of the primary that is published in etcd. This type names the member that the route should
- * point to, or says why the route stays unchanged. If `early` is true, the cluster manager might not report this member
- * as the primary yet.
+ * The route is the primary's address, as published in etcd. This type names the member that the route should point to,
+ * or says why the route stays unchanged. If `early` is true, the cluster manager might not report this member as the
+ * primary yet.
  */
 export type Wanted =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
@@ -25,15 +25,15 @@ export interface Decision {
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * After a local promotion, pgcm saves time by publishing the route without waiting for a new view. The existing view
- * must be at most this old. It must also show that no other member can be the primary.
+ * After a local promotion, pgcm saves time by publishing the route without waiting for a new view. It does so only if
+ * the existing view is at most this old, and shows that no other member can be the primary.
  * docs/decisions/0008-early-publishing.md explains why this is safe.
  */
 const RECENT: Milliseconds = 500;
 
 /** What `pgcm supervise` has observed about the role of the local PostgreSQL. */
 export interface WatchedRole {
-  /** When `pgcm supervise` saw PostgreSQL change from a standby to a primary that accepts writes. */
+  /** The time at which `pgcm supervise` saw PostgreSQL change from a standby to a primary that accepts writes. */
   readonly promotedSince: Milliseconds | undefined;
   /** Called when the cluster manager shows the promotion. From then on, only the cluster manager's view counts. */
   settle(): void;
@@ -117,7 +117,8 @@ export class OwnPromotion {
  * Decides what should be published, according to one view of the cluster. The published route stays if there is no
  * quorum, no primary, or more than one primary. For clients, it is better to wait than to be sent to the wrong server.
  *
- * A promotion on this node may be published before the cluster manager shows the promotion. There are two conditions:
+ * After a local promotion, pgcm is allowed to publish this node's address before the cluster manager shows the
+ * promotion. There are two conditions:
  * this node has quorum, and no other member can be a primary. So every other member must be a standby, stopped, or
  * offline and clean. Offline and clean means that the node was shut down or fenced.
  *

@@ -15,7 +15,7 @@ import { Tally } from '../util/tally.js';
 export interface HistoryWatchOptions {
   readonly history: HistoryFeed;
   readonly log: Log;
-  /** The timeout for one read (etcd-timeout). */
+  /** The timeout for reading the switchover history from etcd (the option etcd-timeout). */
   readonly timeout: Milliseconds;
   /** The time between two reads. By default 15 s. */
   readonly interval?: Milliseconds;
@@ -29,7 +29,7 @@ const INTEREST: Milliseconds = 600_000;
 /**
  * Counts finished switchovers for the metrics. `pgcm failover` exits too soon to be scraped, but it adds a report to
  * the switchover history in etcd. The size of the history cannot serve as a counter, because old reports are deleted.
- * So each `pgcm supervise` counts the new reports itself, starting at its first scrape.
+ * So each `pgcm supervise` counts the new reports itself, from the first time that its metrics are scraped.
  */
 export class HistoryWatch implements Service {
   readonly name = 'history-watch';

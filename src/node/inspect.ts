@@ -84,9 +84,9 @@ async function check(part: string, signal: AbortSignal, ask: Ask): Promise<PartH
 }
 
 /**
- * Collects the facts for the pre-switchover checks from all parts in parallel. If a part fails, the result contains its
- * error.
- * @param questions deduplicates queries, so that concurrent callers share one result
+ * Queries all parts in parallel to collect the facts that the pre-switchover checks need. If a part fails, the result
+ * contains its error.
+ * @param questions lets concurrent inspections share one request to each part
  */
 export async function inspectNode(
   { manager, postgres, bouncers }: AskedParts,

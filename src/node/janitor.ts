@@ -32,8 +32,8 @@ const TIMEOUT: Milliseconds = 30_000;
 
 /**
  * A switchover asks the cluster manager to move the primary. If the switchover dies, this class withdraws the request.
- * A switchover counts as dead when it no longer holds the failover lock. This class runs in every `pgcm supervise`, so
- * one working node is enough.
+ * A running switchover holds the failover lock in etcd, so a switchover without this lock counts as dead. This class
+ * runs in every `pgcm supervise`, so one working node is enough.
  */
 export class Janitor implements Service {
   readonly name = 'janitor';

@@ -4,7 +4,7 @@ import { hasCode } from '../domain/errors.js';
 import type { NodeApi, PauseOrder } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 
-/** The part of supervise that pauses PgBouncer on hosts without a `pgcm proxy`. */
+/** The part of `pgcm supervise` that pauses PgBouncer on hosts without a `pgcm proxy`. */
 export interface Keeper {
   readonly paused: boolean;
   pause(order: PauseOrder, primary: Address | undefined, signal: AbortSignal): Promise<void>;
@@ -42,21 +42,24 @@ export class LocalBouncers {
     return this.#options.primary();
   }
 
-  /** @throws PgcmError `timed-out` if a transaction stayed open. In that case, no PgBouncer stays paused. */
+  /**
+   * @throws PgcmError with the code `timed-out` if a transaction stays open too long. In that case, no PgBouncer stays
+   * paused.
+   */
   async pause(order: PauseOrder, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     const done = await asked(() => proxy.pause(order, undefined, signal));
     if (!done) await keeper.pause(order, this.primary, signal);
   }
 
-  /** @throws PgcmError `refused` if the PgBouncers do not point to `target` within `timeout` */
+  /** @throws PgcmError with the code `refused` if the PgBouncers do not point to `target` within `timeout` */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     // If supervise paused the clients before the proxy was started, supervise has to end this pause itself. Otherwise
     // `keeper` would still enforce its pause, and would send PAUSE again.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
     const done = await asked(() => proxy.resume(target, timeout, undefined, signal));
-    // supervise may have been restarted during a pause. So supervise resumes the clients even if it knows of no pause.
+    // Resume even if `keeper.paused` is false: supervise forgets a pause when it is restarted.
     if (!done) await keeper.resume(target, timeout, signal);
   }
 
@@ -72,8 +75,8 @@ export class LocalBouncers {
 
 /**
  * Sends a request to the proxy. Throws if the proxy hangs or refuses: supervise must not bypass it in these cases.
- * @returns false if no proxy listens, or if the proxy cannot reach PgBouncer. The error code is `unavailable` in both
- * cases. Then supervise tries to reach PgBouncer itself. If this fails too, supervise reports the error.
+ * @returns false if no proxy is listening or the proxy cannot reach PgBouncer (both show up as the error code
+ * `unavailable`). supervise then tries to reach PgBouncer itself. If this fails too, supervise reports the error.
  */
 async function asked(ask: () => Promise<void>): Promise<boolean> {
   try {

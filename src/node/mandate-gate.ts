@@ -9,9 +9,9 @@ const GOOD_FOR: Milliseconds = 1_000;
 /** The result of a successful check: a moment ago, the failover lock allowed the request. */
 export interface Granted {
   /**
-   * Call this right before the action. It reads the failover lock again if the last read is older than GOOD_FOR, for
-   * example because this process was frozen.
-   * @throws PgcmError `lock-lost`, `unavailable`, `timed-out`
+   * Call this right before you carry out the request. It reads the failover lock again if the last read is older than
+   * GOOD_FOR, for example because this process was frozen.
+   * @throws PgcmError with the code `lock-lost`, `unavailable` or `timed-out`
    */
   stillGood(): Promise<void>;
 }
@@ -30,14 +30,14 @@ export class MandateGate {
     this.#timeout = timeout;
   }
 
-  /** Checks the lock for an action that follows immediately. @throws PgcmError like `Granted.stillGood` */
+  /** Checks the lock. Use this if you carry out the request immediately. @throws PgcmError like `Granted.stillGood` */
   async pass(whom: OnBehalfOf, signal: AbortSignal): Promise<void> {
     await (await this.open(whom, signal)).stillGood();
   }
 
   /**
-   * Checks the lock for an action that needs preparation. The caller may prepare the action while `open` reads the
-   * lock.
+   * Like `pass`, but for a request that needs preparation. You can prepare while `open` reads the lock. Afterwards,
+   * call `stillGood` on the result.
    * @throws PgcmError like `Granted.stillGood`
    */
   async open(whom: OnBehalfOf, signal: AbortSignal): Promise<Granted> {
@@ -51,8 +51,8 @@ export class MandateGate {
   }
 
   /**
-   * @returns when the read began. The arrival time of the response would be unsafe, because the lock can be lost while
-   * the response is in transit.
+   * @returns the start time of the read. Using the arrival time of the response would be unsafe, because the lock can
+   * be lost while the response is in transit.
    */
   async #read(whom: OnBehalfOf, signal: AbortSignal): Promise<Milliseconds> {
     const began = monotonic();

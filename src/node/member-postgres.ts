@@ -12,7 +12,7 @@ export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate'>;
 export interface MemberPostgresOptions {
   readonly member: string;
   readonly members: Pick<RemoteMembers, 'probe' | 'inspect'>;
-  /** @throws PgcmError if the address is not known or not allowed */
+  /** Returns the member's address. @throws PgcmError if it is unknown or not allowed */
   readonly address: () => Address;
   /** Returns an SQL client for a server. This option is undefined if pgcm has no PostgreSQL credentials. */
   readonly sql: ((address: Address, port: number) => Sql) | undefined;
@@ -74,7 +74,7 @@ export class MemberPostgres implements Omit<Postgres, 'replication' | 'dataDirec
     if (sql !== undefined) return sql(address(), port);
     throw new PgcmError(
       'refused',
-      'pgcm has no role in PostgreSQL, because postgres-password-file is not set',
+      'pgcm cannot log in to PostgreSQL, because postgres-password-file is not set',
     );
   }
 }

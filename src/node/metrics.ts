@@ -104,7 +104,7 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
   return [
     gauge(
       'pgcm_entitled_members',
-      'Members that may be promoted, including the primary. Missing if etcd has no entitlement record.',
+      'Number of members that may be promoted, including the primary. Missing if etcd has no entitlement record.',
       () => (replication.known?.kind === 'record' ? replication.known.record.entitled.size : undefined),
     ),
     gauge(
@@ -127,7 +127,7 @@ function ofSwitchovers({
   return [
     gauge(
       'pgcm_move_constraints',
-      'Requests to move the primary that pgcm has placed in the cluster manager and not removed yet. Normally 0 outside a switchover.',
+      'Number of switchover requests from pgcm that are still stored in the cluster manager. Normally 0 outside a switchover.',
       () => janitor.seen?.moves,
     ),
     counterBy(
@@ -155,7 +155,10 @@ function ofSwitchovers({
   ];
 }
 
-/** Step names become metric labels. Names with unusual characters, perhaps from another pgcm version, are skipped. */
+/**
+ * Returns the seconds spent in each step. The step names become metric labels, so names with unusual characters
+ * (perhaps from another pgcm version) are skipped.
+ */
 function phasesOf(
   steps: readonly { readonly name: string; readonly ms: Milliseconds }[],
 ): ReadonlyMap<string, number> {

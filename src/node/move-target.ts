@@ -18,7 +18,7 @@ export function requireOperable({ quorum, primary }: Topology): void {
 /**
  * Chooses a standby that can be promoted now without losing an acknowledged commit. If `wanted` is given, considers
  * only the member with this name.
- * @throws PgcmError `no-sync-standby` with the state of each member
+ * @throws PgcmError with the code `no-sync-standby` if there is no such standby. The message lists each member's state.
  */
 export function moveTarget(topology: Topology, wanted: string | undefined): Member {
   requireOperable(topology);

@@ -55,7 +55,7 @@ export class NodeAnswers {
     return yes(`primary at ${address}, published with revision ${route.revision}`);
   }
 
-  /** @param mostLag in bytes */
+  /** @param mostLag the maximum replication lag, in bytes */
   replica(mostLag: number): HealthAnswer {
     const why = this.#whyNot(true);
     if (why !== undefined) return no(why);
@@ -70,7 +70,7 @@ export class NodeAnswers {
     return yes(`a standby that is ${lag} bytes behind`);
   }
 
-  /** @param mostLag in bytes */
+  /** @param mostLag the maximum replication lag, in bytes */
   sync(mostLag: number): HealthAnswer {
     const replica = this.replica(mostLag);
     if (!replica.ok) return replica;
@@ -80,7 +80,7 @@ export class NodeAnswers {
       : no(`not the synchronous standby: the cluster manager reports the state ${state}`);
   }
 
-  /** @param mostLag in bytes */
+  /** @param mostLag the maximum replication lag, in bytes */
   readOnly(mostLag: number): HealthAnswer {
     const primary = this.primary();
     if (primary.ok) return primary;
@@ -156,7 +156,10 @@ export function clusterReady(
   return noQuorum === undefined ? yes(`ready: the primary is ${published.route.address}`) : no(noQuorum);
 }
 
-/** If this node has lost quorum, the other nodes may have promoted another primary. */
+/**
+ * Returns undefined if this node is known to have quorum, and otherwise the problem. If this node has lost quorum, the
+ * other nodes might have promoted another primary.
+ */
 function whyNoQuorum(cluster: Pick<ClusterWatch, 'recent'>): string | undefined {
   const look = cluster.recent(OLDEST_HEARD)?.topology;
   if (look === undefined) return `the cluster manager did not answer in the last ${shown(OLDEST_HEARD)}`;

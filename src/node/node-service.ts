@@ -62,8 +62,8 @@ export class SuperviseNode implements NodeService {
   }
 
   /**
-   * If a component is unhealthy, the reason is logged as well as returned. The caller may be pgsql-cluster-manager
-   * (pgcm's predecessor), which does not display the reason.
+   * Returns the health of this node. Also logs each problem, because the caller may be pgsql-cluster-manager (pgcm's
+   * predecessor), which does not display the problems.
    */
   async healthCheck(signal: AbortSignal): Promise<NodeHealth> {
     const health = await checkHealth(this.#parts, signal);
@@ -96,7 +96,7 @@ export class SuperviseNode implements NodeService {
 
   /**
    * Only the holder of the failover lock may pause clients or move the primary. If no pgcm switchover holds the lock,
-   * any operator may resume the clients or cancel the move.
+   * any operator may call resume() or unmigrate().
    */
   async pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void> {
     await this.#parts.gate.pass(mandate ?? 'unnamed-run', signal);

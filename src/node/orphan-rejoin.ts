@@ -32,7 +32,7 @@ export interface OrphanRejoinOptions {
 }
 
 const INTERVAL: Milliseconds = 5_000;
-/** The maximum age of the cached cluster state in which the new primary is looked up. */
+/** The new primary is looked up in the cached cluster state, which must not be older than this. */
 const RECENT: Milliseconds = 5_000;
 /** How long PostgreSQL may take to start as a standby. */
 const REJOIN_TIMEOUT: Milliseconds = 30_000;
@@ -51,7 +51,7 @@ interface Served {
  * would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has not diverged
  * from the new primary.
  *
- * This class learns of a switchover when that switchover asks this node for a checkpoint, or to move the primary.
+ * This class learns of a switchover when that switchover asks this node to run a checkpoint or to move the primary.
  */
 export class OrphanRejoin implements Service {
   readonly name = 'orphan-rejoin';
@@ -127,7 +127,7 @@ export class OrphanRejoin implements Service {
     log.warn(
       events.rejoinStart,
       { switchover, primary: primary.name },
-      'the switchover ended before it started PostgreSQL on this node as a standby: checking whether a start is safe',
+      'the switchover ended without restarting the local PostgreSQL as a standby: checking whether it is safe to start',
     );
     // `rejoin.run` logs the result.
     await rejoin.run({ primary, timeout: REJOIN_TIMEOUT }, () => pass(signal), signal);

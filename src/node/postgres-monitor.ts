@@ -25,7 +25,7 @@ export interface PostgresMonitorOptions {
   readonly onLost?: () => void;
 }
 
-/** The last answer of PostgreSQL, or why there is none. `at` is the time of the query. */
+/** Whether PostgreSQL was in recovery at the last check, or why this is unknown. `at` is the time of the query. */
 export type RoleNews =
   | { readonly kind: 'never-asked' }
   | { readonly kind: 'answered'; readonly inRecovery: boolean; readonly at: Milliseconds }
@@ -108,7 +108,8 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * The value is cached, so it is available while PostgreSQL is down. It is undefined until PostgreSQL first answers.
+   * PostgreSQL's system identifier, or undefined until PostgreSQL first answers. It is cached, so it is available even
+   * while PostgreSQL is down.
    */
   get systemIdentifier(): string | undefined {
     return this.#systemIdentifier;
@@ -119,7 +120,7 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * The path is cached, so it is available while PostgreSQL is down.
+   * Returns the path of the data directory. It is cached, so it is available even while PostgreSQL is down.
    * @throws PgcmError `unavailable` if postgres-data-dir is not set, and neither PostgreSQL nor the cluster manager has
    * reported the data directory
    */
@@ -148,7 +149,7 @@ export class PostgresMonitor implements Service {
     this.#expectingUntil = monotonic() + EXPECTING.span;
   }
 
-  /** Checks immediately. Called when PostgreSQL may have stopped, and when it may have been promoted. */
+  /** Triggers an immediate check of PostgreSQL. Called when it may have stopped or been promoted. */
   now(): void {
     this.#checkNow.now();
   }
@@ -247,8 +248,8 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Reads the data directory and the system identifier, and reads them again after each role change. The data may have
-   * been replaced in between, for example by pg_basebackup. These queries are slower, so they run in their own loop and
+   * Queries the data directory's path and the system identifier at startup and after each role change, because the data
+   * may have been replaced, for example by pg_basebackup. These queries are slower, so they run in their own loop and
    * do not delay the other checks.
    */
   async #readFacts(signal: AbortSignal): Promise<void> {

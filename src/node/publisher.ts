@@ -57,8 +57,8 @@ export interface PublisherOptions {
 /** An attempt to get a view of the cluster, and the published route that was known when the attempt began. */
 type Look = ViewAttempt & {
   /**
-   * The route as it was known when the attempt began. A write succeeds only if its key in etcd has not changed since.
-   * So an old view can never overwrite a newer route, even if this process was frozen for a long time.
+   * The route as it was known when the attempt began. A write succeeds only if the route in etcd has not changed since
+   * then. So an old view can never overwrite a newer route, even if this process was frozen for a long time.
    */
   readonly before: RouteReading | undefined;
 };
@@ -189,7 +189,7 @@ export class Publisher implements Service {
   }
 
   /**
-   * Chooses which view of the cluster to use. If etcd confirms this node's promotion (see `isConfirmed`), the route is
+   * Chooses which view of the cluster to use. Once the entitlement record confirms this node's promotion, the route is
    * published even if the last attempt to get a view failed. In that case, an older view shows who the members are.
    */
   #usable(newest: Look): Look {
@@ -197,7 +197,7 @@ export class Publisher implements Service {
   }
 
   /**
-   * Publishes the address of the primary in the given view.
+   * Finds the primary in the given view, and publishes its address.
    * @returns whether the published route is right, as far as this process knows
    */
   async #turn(look: Look, signal: AbortSignal): Promise<boolean> {
@@ -319,9 +319,9 @@ export class Publisher implements Service {
   }
 
   /**
-   * On the primary, `pgcm supervise` writes immediately. On the other nodes, it writes only if the route is still wrong
-   * after PRIMARY_HEAD_START. If `pgcm supervise` runs on separate hosts instead of the database hosts, every instance
-   * writes immediately, and etcd accepts only the first write.
+   * Whether this process may write the route now. On the primary, `pgcm supervise` writes immediately. On the other
+   * nodes, it writes only if the route is still wrong after PRIMARY_HEAD_START. If `pgcm supervise` runs on separate
+   * hosts instead of the database hosts, every instance writes immediately, and etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;

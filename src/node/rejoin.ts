@@ -18,7 +18,7 @@ export interface RejoinParts {
   /** Reads the control file on this node, and the timeline history of the primary. @throws PgcmError if that fails */
   readonly evidence: (dataDirectory: string, primary: Located, signal: AbortSignal) => Promise<Evidence>;
   readonly log: Log;
-  /** The time between two checks. By default 250 ms. */
+  /** How often to poll the state of PostgreSQL. The default is 250 ms. */
   readonly interval?: Milliseconds;
 }
 
@@ -35,7 +35,7 @@ type State =
   | { readonly kind: 'primary' }
   | { readonly kind: 'down'; readonly error: string };
 
-/** Starts an old primary as a standby after proving that its data did not diverge. */
+/** Starts an old primary as a standby after proving that its data has not diverged from the new primary. */
 export class Rejoin {
   readonly #parts: RejoinParts;
 
@@ -44,9 +44,9 @@ export class Rejoin {
   }
 
   /**
-   * @param pass a callback that checks the lock that `pgcm failover` takes in etcd, and throws if the rejoin must not
-   * proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
-   * @throws PgcmError `lock-lost`, or `timed-out` if PostgreSQL does not stream in time
+   * @param pass a callback that checks the failover lock (held in etcd by `pgcm failover`). It throws if the rejoin
+   * must not proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
+   * @throws PgcmError with the code `lock-lost`, or `timed-out` (PostgreSQL did not start streaming in time)
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {
     const { log, manager, interval = INTERVAL } = this.#parts;
@@ -170,9 +170,9 @@ export class Rejoin {
 
 /**
  * Returns the commands that repair the data. Run them as root on this node. They do no harm if PostgreSQL has been
- * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. The old
- * directory is renamed with a timestamp suffix. If a directory of that name exists, -T keeps `mv` from moving the old
- * one into it.
+ * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. Before
+ * pg_basebackup, `mv` adds a timestamp suffix to the name of the old data directory. If a directory of that name
+ * exists, -T keeps `mv` from moving the old one into it.
  */
 function restore(remedy: UnsafeRejoin['remedy'], directory: string, { address }: Located): readonly string[] {
   if (remedy === 'rewind') {

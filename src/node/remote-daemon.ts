@@ -160,8 +160,8 @@ class RemoteNodes implements Partial<NodeService> {
   }
 
   /**
-   * Waits until the old primary is streaming from the new one. The cluster manager restarts it as a standby
-   * automatically.
+   * Waits until the old primary is streaming from the new one. The cluster manager automatically restarts the old
+   * primary as a standby.
    */
   async #untilStreaming(
     member: string,

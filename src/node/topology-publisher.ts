@@ -44,11 +44,11 @@ const LAG_INTERVAL: Milliseconds = 10_000;
 const SETTLED_AFTER: Milliseconds = 1_500;
 
 /**
- * Writes the view of the cluster (the role, address and lag of each member) to etcd after each change. Normally, `pgcm
- * supervise` on the primary does this. The other nodes step in only if the published primary has been wrong for some
- * time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A changed route (the address of the
- * primary) is written in the same transaction as the view. Other changes are written in a separate loop, so that a new
- * route never waits for them.
+ * Writes the view of the cluster (the topology: each member's role, address and lag) to etcd after each change.
+ * Normally, `pgcm supervise` on the primary does this. The other nodes step in only if the published primary has been
+ * wrong for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A changed route (the
+ * address of the primary) is written in the same transaction as the view. Other changes are written in a separate loop,
+ * so that a new route never waits for them.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -57,7 +57,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   readonly #problems = new LogOnce();
   /** The newest cluster state from `observe` that still has to be published. */
   #decision: Decision | undefined;
-  /** The primary on this node has died, and supervise has not published this yet. */
+  /** True if the primary on this node has died, and the loss has not been published yet. */
   #isLost = false;
   #published: PublishedTopology | undefined;
   #isPublishedKnown = false;
@@ -169,10 +169,10 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * Each `pgcm supervise` notices a changed state of a member at a slightly different time. If a `pgcm supervise` is
-   * cut off from a member, it may disagree with the others for a long time. So a changed state is published only after
-   * it has lasted for SETTLED_AFTER, and at most once per LAG_INTERVAL. Otherwise the processes would keep overwriting
-   * each other.
+   * Whether it is time to publish a member's new state. Each `pgcm supervise` notices the change at a slightly
+   * different time. If a `pgcm supervise` is cut off from a member, it may disagree with the others for a long time. So
+   * a changed state is published only after it has lasted for SETTLED_AFTER, and at most once per LAG_INTERVAL.
+   * Otherwise the processes would keep overwriting each other's views.
    */
   #isSettled(): boolean {
     const now = monotonic();
@@ -242,8 +242,8 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * The timeline of the primary. If the primary is on another node, PostgreSQL on this node learns the timeline from
-   * the WAL that it receives.
+   * The timeline of the primary. If the primary is on another node, this is the timeline of the WAL that the local
+   * standby receives.
    */
   async #timeline(wanted: Wanted, signal: AbortSignal): Promise<number | undefined> {
     const { localName, local, postgres } = this.#options;

@@ -35,7 +35,7 @@ function viewOfMember(
   { name, role, syncState, online, unclean, lag: knownLag }: Topology['members'][number],
   { primary, addressOf, senders, previous }: ViewParts,
 ): PublishedMember {
-  // Keep the published address if this process does not know the address yet.
+  // If this process does not know the member's address yet, keep the one that was last published.
   const address = addressOf(name) ?? previous?.members.find((one) => one.name === name)?.address ?? '';
   const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
   const isPrimary = name === primary;

@@ -130,7 +130,7 @@ function clientOn(socket: Socket, options: ConsoleOptions): Client {
   return client;
 }
 
-/** Adds advice for the administrator to an error. */
+/** Converts an error to a PgcmError that tells the administrator what to check. */
 function consoleError(
   error: unknown,
   where: string,
@@ -165,9 +165,9 @@ function consoleError(
 }
 
 /**
- * How long an idle connection stays open. During a pause, pgcm uses the connection four times a second, so it never
- * times out, and RESUME does not need a new login. The connection must not stay open forever: since version 1.23,
- * PgBouncer shuts down only after all clients have disconnected, including pgcm.
+ * How long an idle connection stays open. During a pause, pgcm uses the connection four times a second, so the
+ * connection stays open, and RESUME does not need a new login. The connection must not stay open forever: since version
+ * 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
 const KEPT_FOR: Milliseconds = 1_000;
 
@@ -203,7 +203,7 @@ export class ConsoleClient {
         onSent();
         return await this.#on(kept, command, signal);
       } catch (error) {
-        // PgBouncer has just closed the connection. All commands are safe to retry, so use a new connection.
+        // If PgBouncer has just closed the connection, retry on a new one. All commands are safe to retry.
         if (kept.isOpen || !hasCode(error, 'unavailable')) throw error;
       }
     }

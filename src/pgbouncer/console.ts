@@ -98,7 +98,8 @@ export class PgBouncer implements Bouncer {
         },
       );
     } catch (error) {
-      // A slow login must not prevent the pause. If the console does not work, the PAUSE command reports that next.
+      // A slow login must not prevent the pause. If the admin console is down, the PAUSE that follows will fail and
+      // report the error.
       if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
     }
   }
@@ -151,7 +152,7 @@ export class PgBouncer implements Bouncer {
     return lifted.length > 0 ? 'resumed' : 'was-not-paused';
   }
 
-  /** @returns whether anything was paused */
+  /** Sends a RESUME command. Returns false if there was nothing to resume. */
   async #lift(command: string, signal: AbortSignal): Promise<boolean> {
     try {
       await this.#console.ask(command, signal);
@@ -183,9 +184,9 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Waits for a PAUSE that another client has begun. The answer "already paused" is not enough, because that PAUSE may
-   * still be waiting for transactions. The PAUSE is complete when sv_active and sv_tested are 0 in every row of SHOW
-   * POOLS. PgBouncer itself checks the same numbers.
+   * Waits for the completion of a PAUSE that was sent on another admin connection. The answer "already paused" is not
+   * enough, because that PAUSE may still be waiting for transactions. The PAUSE is complete when sv_active and
+   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer itself checks the same numbers.
    */
   async #untilDrained(signal: AbortSignal): Promise<void> {
     for (;;) {
@@ -200,7 +201,7 @@ export class PgBouncer implements Bouncer {
 
   /**
    * Sends RESUME after a failed PAUSE, because PgBouncer would otherwise keep its clients waiting. Never throws.
-   * @returns the error for the caller
+   * @returns the error that the caller should throw
    */
   async #undo(error: unknown): Promise<unknown> {
     try {
@@ -272,7 +273,7 @@ function pauseCommands(scope: PauseScope): readonly string[] {
   return scope === 'all' ? ['PAUSE'] : scope.map((name) => `PAUSE ${quoted(name)}`);
 }
 
-/** Quotes the name of a database. pgbouncer.ini may contain any name. */
+/** Quotes a database name, because the names in pgbouncer.ini can contain special characters. */
 function quoted(database: string): string {
   return `"${database.replaceAll('"', '""')}"`;
 }

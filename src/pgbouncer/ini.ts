@@ -53,7 +53,10 @@ function* databaseEntries(ini: string): Generator<readonly [name: string, connec
   }
 }
 
-/** The last `key=value` with this key. The value may be in single quotes, where '' means one quote. */
+/**
+ * Returns the value of `key` in a connection string. If the key is repeated, the last value wins. The value may be in
+ * single quotes, where '' means one quote.
+ */
 function connectionValue(connection: string, key: string): string | undefined {
   let found: string | undefined;
   for (const [, name, quoted, plain] of connection.matchAll(

@@ -11,11 +11,11 @@ import { runWithDeadline } from '../util/deadline.js';
 import { leadsTo, withoutHost } from './ini.js';
 
 export interface PgBouncerIniOptions {
-  /** pgbouncer-config-file */
+  /** The path from the option `pgbouncer-config-file`. */
   readonly configFile: string;
-  /** pgbouncer-config-template-file */
+  /** The path from the option `pgbouncer-config-template-file`. */
   readonly templateFile: string;
-  /** The time limit for reading the template, and for writing the file. */
+  /** The time limit for reading the template, and for writing pgbouncer.ini. */
   readonly timeout: Milliseconds;
 }
 
@@ -24,7 +24,7 @@ export class PgBouncerIni implements BouncerConfig {
   readonly name: string;
   readonly #options: PgBouncerIniOptions;
   readonly #file: TemplateFile;
-  /** The content of the file; undefined if it is not known. */
+  /** The content of pgbouncer.ini, or undefined if it is not known. */
   #text: string | undefined;
   #leads: Leads | undefined;
   /** Writes run one after the other. */

@@ -48,12 +48,12 @@ export class BouncerReloader {
   }
 
   /**
-   * Sends RELOAD if this process has just started, if the file has changed, or if PgBouncer does not use the addresses
-   * in the file. After RELOAD, checks which addresses PgBouncer uses, because PgBouncer answers OK even if it could not
-   * read the file.
+   * Sends RELOAD if this process has just started, if the config file has changed, or if PgBouncer does not use the
+   * addresses in the file. After RELOAD, checks which addresses PgBouncer uses, because PgBouncer answers OK even if it
+   * could not read the file.
    *
-   * @throws the same PgcmErrors as Bouncer; `refused` if PgBouncer still does not use the addresses in the file,
-   *   although RELOAD succeeded
+   * @throws PgcmError with the code `refused` if RELOAD succeeded, but PgBouncer still does not use the addresses in
+   * the file. Errors from the methods of Bouncer are passed on.
    */
   async update(written: WrittenRoute, signal: AbortSignal): Promise<'reloaded' | 'up-to-date'> {
     const wasTold = this.#version === written.version;
@@ -101,8 +101,8 @@ export function findMismatch(
     if (shown.host !== host) return `its database ${name} points to ${describeHost(shown)}`;
   }
   if (leads.otherwise !== undefined) {
-    // When a client asks for a database without an entry, PgBouncer creates this database from the entry `*`. Until
-    // then, SHOW DATABASES does not list it.
+    // When a client asks for a database without an entry, PgBouncer creates an entry for it from the wildcard entry
+    // `*`. Until then, SHOW DATABASES does not list this database.
     const wrong = databases.find(({ name, host }) => !leads.named.has(name) && host !== leads.otherwise);
     return wrong && `its database ${wrong.name}, created from the entry *, points to ${describeHost(wrong)}`;
   }

@@ -75,8 +75,8 @@ export interface ProxyDaemon {
 }
 
 /**
- * How long clients wait for a new primary with hold-timeout = auto. Used only if pgcm does not know how long a failover
- * takes in this cluster.
+ * How long clients wait for a new primary, if hold-timeout is `auto` and pgcm does not know how long a failover takes
+ * in this cluster.
  */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
@@ -84,7 +84,8 @@ const HOLD_TIMEOUT: Milliseconds = 30_000;
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 
 /**
- * Connects the parts of `pgcm proxy`. A route is the address of the primary, as published in etcd.
+ * Creates the parts of `pgcm proxy`, and wires them together. A route is the address of the primary, as published in
+ * etcd.
  *
  *     RouteApplier         writes each new route from etcd to pgbouncer.ini, and reloads PgBouncer
  *     OutputUpdater        writes each new route to the config file of another program, and reloads that program
@@ -92,8 +93,8 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     HoldWatch            probes the primary, and pauses the clients while the primary is lost
  *     TroubleWatch         makes HoldWatch probe immediately when there are signs of a lost primary
  *     ProxyControl         pauses the clients when `pgcm supervise` on this host asks for it
- *     ClientList           copies the roles of the clients from PostgreSQL to PgBouncer
- *     PauseManager         the only part that sends PAUSE and RESUME. All other parts use the PauseManager
+ *     ClientList           copies the clients' login roles from PostgreSQL to PgBouncer's auth_file
+ *     PauseManager         the only part that sends PAUSE and RESUME. Every pause above goes through it
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {

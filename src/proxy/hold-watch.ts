@@ -37,8 +37,8 @@ export interface HoldWatchOptions {
 }
 
 /**
- * During a hold, PgBouncer makes clients wait, because the primary is lost. A hold ends when there is a new route (the
- * published address of the primary), when the old primary accepts clients again, or when hold-timeout has passed.
+ * Why a hold ended: a new primary was published (`route`), the old primary accepts clients again (`recovered`), or
+ * hold-timeout has expired (`over`). During a hold, PgBouncer makes clients wait, because the primary is lost.
  */
 export type HoldOutcome = 'route' | 'recovered' | 'over';
 
@@ -47,7 +47,7 @@ export const HOLD = 'hold';
 
 const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
 
-/** After a switchover, the first probe is delayed by this time, so that clients can log in first. */
+/** How long to delay the first probe after a switchover, so that clients can log in first. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
@@ -99,8 +99,8 @@ export class HoldWatch implements Service {
   /**
    * Call this when the primary has closed the connection of the probe. PostgreSQL has probably crashed. In that case,
    * the clients have just had a connection error, and will reconnect within milliseconds. Unless PgBouncer is paused by
-   * then, its login to PostgreSQL fails, and they get a second error. So the proxy pauses PgBouncer first, and probes
-   * the primary afterwards.
+   * then, its login to PostgreSQL fails, and the clients get a second error. So the proxy pauses PgBouncer first, and
+   * probes the primary afterwards.
    */
   onHangUp(address: Address): void {
     // After a switchover, the old primary stops and closes its connections. This says nothing about the new primary.
@@ -148,7 +148,7 @@ export class HoldWatch implements Service {
     if (state.kind === 'held' && monotonic() >= state.since + this.#options.timeout)
       this.#onTimeout(state.since, state.why);
     const finding = await this.#probe(route, isAfterSwitchover ? CLIENTS_FIRST : 0, signal);
-    // After a new route, or the start of a switchover, the result no longer matters.
+    // Ignore the result if the route changed or a switchover began during the probe.
     if (finding === undefined || this.#options.verified.value?.route.revision !== route.revision) return;
     if (this.#isPausedByOthers()) return;
     const isReliable = this.#probeCheck.see(route.address, finding);
@@ -242,9 +242,9 @@ export class HoldWatch implements Service {
   }
 
   /**
-   * Ends the hold after a new route, and closes the connections to the old primary. The old primary may be cut off from
-   * the other members but reachable from this host, and would keep serving these connections. After a planned
-   * switchover, no connections to the old primary are left, so there is nothing to close.
+   * If the route has changed, ends the hold and closes the connections to the old primary. The old primary may be cut
+   * off from the other members but reachable from this host, and would otherwise keep serving these connections. After
+   * a planned switchover, no connections to the old primary are left, so there is nothing to close.
    * @returns whether this is a new route after a planned switchover
    */
   async #follow(route: Route, signal: AbortSignal): Promise<boolean> {

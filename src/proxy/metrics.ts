@@ -57,7 +57,7 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     gaugeBy(
       'output',
       'pgcm_output_ok',
-      'Whether the last update of each output (the config file of another program) succeeded.',
+      'Whether the last update of each output (a config file for a program other than PgBouncer) succeeded.',
       () => outputs.map(({ value: { name, error } }) => [name, error === '']),
     ),
     gauge(

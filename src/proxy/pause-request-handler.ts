@@ -33,7 +33,10 @@ export interface PauseRequestHandlerOptions {
 const PROBE_INTERVAL: Milliseconds = 250;
 const RETRY_INTERVAL: Milliseconds = 100;
 
-/** Created in advance, because constructing an Error is slow, and this one is needed while clients are paused. */
+/**
+ * The abort reason for a changed request. It is created in advance, because constructing an Error is slow and would
+ * make paused clients wait longer.
+ */
 const CHANGED = new PgcmError('aborted', 'the pause request has changed');
 
 const EXPIRED = 'the pause has expired, so the clients continue';
@@ -165,8 +168,8 @@ export class PauseRequestHandler implements Service {
       this.pause.set({ kind: 'paused', request: id });
       seen.isDecided = true;
     } catch (thrown) {
-      // An abort does not count as a failed pause. It means that the request has changed, or that the proxy is shutting
-      // down.
+      // An aborted `signal` does not count as a failed pause. It means that the request has changed, or that the proxy
+      // is shutting down.
       if (signal.aborted) return;
       seen.isDecided = true;
       const error = describeError(thrown);
@@ -182,9 +185,9 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Releases the clients. A proxy that has just restarted may have missed the `pause` phase of the request. In that
-   * case, the proxy pauses the clients first, so that they do not reach the old primary before the new route is
-   * applied.
+   * Handles the `release` phase: lets the clients continue once the new route is applied. A proxy that has just
+   * restarted may have missed the `pause` phase of the request. In that case, the proxy pauses the clients first, so
+   * that they do not reach the old primary in the meantime.
    */
   async #release(request: PauseRequest, signal: AbortSignal): Promise<void> {
     const { id, release } = request;
@@ -208,9 +211,9 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Called when etcd contains no request. If clients are still paused, `pgcm failover` has died or lost its lock in
-   * etcd. The clients continue as soon as PgBouncer uses the route that the switchover requested, or as soon as a probe
-   * shows that the primary accepts writes.
+   * Called when etcd contains no request. If clients are still paused, this means that `pgcm failover` has died or lost
+   * its lock in etcd. The clients continue as soon as PgBouncer uses the route that the switchover requested, or as
+   * soon as a probe shows that the primary accepts writes.
    */
   async #onVanished(signal: AbortSignal): Promise<void> {
     const [id, ...others] = this.#heldIds();
@@ -232,7 +235,7 @@ export class PauseRequestHandler implements Service {
     }
     while (!mayGo() && !(await this.#acceptsWrites(signal))) {
       if ((await sleep(probeInterval, signal)) === 'aborted') return;
-      // The pause has expired.
+      // Stop probing if the pause has expired.
       if (!this.#isHeld(id)) break;
     }
     for (const held of [id, ...others]) await this.#letGo(held, signal);

@@ -16,9 +16,10 @@ const NOT_TOLD =
 
 /**
  * The proxy regularly tests the primary with a connection of its own (a probe). This class decides whether an
- * unanswered probe means that the primary is lost. With a wrong probe-port, or a firewall that lets only PgBouncer
- * through, a probe never gets an answer. The proxy would then pause all clients for hold-timeout, although the primary
- * is healthy. To avoid this, the proxy ignores unanswered probes until it has received its first answer.
+ * unanswered probe means that the primary is lost. If the option `probe-port` is wrong, or a firewall lets only
+ * PgBouncer through, no probe ever gets an answer. The proxy would then hold all clients until `hold-timeout` expires,
+ * although the primary is healthy. To avoid this, the proxy ignores unanswered probes until it has received its first
+ * answer.
  */
 export class ProbeCheck {
   readonly #log: Log;
@@ -38,7 +39,7 @@ export class ProbeCheck {
           this.#log.warn(events.probeError, { address, error: finding.why }, NEVER_ANSWERED);
         return this.#wasAnswered;
       case 'rejects':
-        // PostgreSQL has answered, but it has not checked the login yet.
+        // PostgreSQL answered, but rejected the connection before checking the probe's credentials.
         this.#settle(address, 'answer');
         break;
       case 'accepts':

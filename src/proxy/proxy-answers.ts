@@ -16,10 +16,10 @@ export interface ProxyKnowledge {
   readonly reasons: () => readonly string[];
 }
 
-/** How often the PgBouncers have to be checked, so that the HTTP health checks have recent results. */
+/** How often the proxy must poll its PgBouncers, so that it can answer HTTP health checks from recent data. */
 export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
 
-/** /readyz fails if the last check of the PgBouncers is older than this. It also fails as soon as a check fails. */
+/** /readyz fails if the last poll of the PgBouncers failed, or is older than this. */
 const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
@@ -38,7 +38,7 @@ export class ProxyAnswers {
     return this.#leads(OLDEST_HEARD);
   }
 
-  /** Like `primary()`, but tolerates older check results, up to OLDEST_CHECK_IF_READY. */
+  /** Like `primary()`, but tolerates older poll results, up to OLDEST_CHECK_IF_READY. */
   ready(): HealthAnswer {
     return this.#leads(OLDEST_CHECK_IF_READY);
   }

@@ -67,8 +67,8 @@ export class PublishedRoute {
 
   /**
    * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps its
-   * current address until `pgcm supervise` has published the route again. The proxy does adopt the restored etcd
-   * revision: the restore has rewound etcd's revision counter, so new routes would otherwise look stale.
+   * current address until `pgcm supervise` has published the route again. The restore has also rewound etcd's revision
+   * counter, so new routes would look stale. To prevent this, the proxy lowers the revision of its current route too.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);
@@ -82,8 +82,8 @@ export class PublishedRoute {
       { key: this.#key, found },
       `etcd was restored from a backup: ${this.#consequence()} until pgcm supervise has published the primary again`,
     );
-    // Keep the current address, one revision below the restored route. That way the restored route counts as newer if
-    // `#confirm()` accepts it later.
+    // Keep the current address, but give it a revision just below that of the restored route. That way the restored
+    // route counts as newer if `#confirm()` accepts it later.
     this.#use({ address, revision: revision > 0n ? revision - 1n : revision });
     if (reading.kind === 'route') this.#unconfirmed = reading.route;
     this.#confirm();

@@ -28,7 +28,7 @@ export interface RegistrarOptions {
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
   readonly lookInterval?: Milliseconds;
-  /** How long changes during a pause are collected before they are published; by default 100 ms. */
+  /** While clients are paused, state changes are batched for this long before they are published. Default: 100 ms. */
   readonly batchDelay?: Milliseconds;
 }
 
@@ -113,7 +113,7 @@ export class Registrar implements Service {
 
   /**
    * Whether the clients are paused for a switchover, and this proxy has already published that. Further changes are
-   * then batched until the pause ends, for at most `batchDelay`.
+   * then batched for `batchDelay` or until the pause ends, whichever comes first.
    */
   #isPaused(): boolean {
     return this.#published?.pause.kind === 'paused' && this.#options.requests.pause.value.kind === 'paused';
@@ -145,8 +145,8 @@ export class Registrar implements Service {
 }
 
 /**
- * Tells other hosts whether clients wait because the primary is lost. Leaves out the start time, because the monotonic
- * clock of this process means nothing on other hosts.
+ * Converts the hold state (are clients waiting for a primary?) to the form published in etcd. Leaves out the time at
+ * which the hold began, because the monotonic clock of this process means nothing on other hosts.
  */
 function heldBy(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };
@@ -157,7 +157,7 @@ function troubleOf(state: RouteState): string {
 }
 
 /**
- * The number of waiting clients changes all the time. So only a change between zero and non-zero counts.
+ * Compares two states. The number of waiting clients changes all the time, so it is compared only as zero or non-zero.
  */
 function isSame(one: ProxyState, other: ProxyState): boolean {
   const compared = (state: ProxyState): unknown => ({ ...state, clientsWaiting: state.clientsWaiting > 0 });

@@ -65,13 +65,13 @@ export interface RouteApplierOptions {
   /** The minimum time between two changes of the config file when only standbys have changed; by default 3 s. */
   readonly standbyInterval?: Milliseconds;
   readonly afterReload?: AfterReload;
-  /** Called in each iteration of the loop that applies routes, also after a failure. */
+  /** Called in each iteration of the loop that applies routes, even if the previous attempt failed. */
   readonly onTurn?: (() => void) | undefined;
 }
 
 /**
  * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the retry delay
- * stays below 5 s, even if pgbouncer-retry-interval is longer. An attempt takes only a few milliseconds.
+ * stays below 5 s, even if pgbouncer-retry-interval is longer. The retry itself adds only a few milliseconds.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
@@ -139,7 +139,7 @@ export class RouteApplier implements Service {
     return this.#ledAt;
   }
 
-  /** Like `ledAt`, but undefined if a PgBouncer pointed to another host or did not answer at the last check. */
+  /** Like `ledAt`, but undefined if the last check found a PgBouncer that pointed elsewhere or did not answer. */
   get verifiedAt(): Milliseconds | undefined {
     return this.#leadsElsewhere ? undefined : this.#ledAt;
   }
@@ -148,7 +148,7 @@ export class RouteApplier implements Service {
     return this.#writes;
   }
 
-  /** Runs until the signal is aborted. Keeps running after etcd, PgBouncer or disk errors. */
+  /** Runs until the signal is aborted. Errors from etcd, PgBouncer or the disk do not stop it. */
   async run(signal: AbortSignal): Promise<void> {
     const applying = { name: 'applying routes', run: (on: AbortSignal) => this.#applyForever(on) };
     const [failure] = await runServices([...this.#published.services, applying], signal);

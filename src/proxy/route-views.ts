@@ -19,8 +19,8 @@ export interface ReplicaRules {
 
 /**
  * Provides the addresses of the primary and the standbys for the templates of config files, such as pgbouncer.ini.
- * Remembers which standbys were healthy. A healthy standby may lag by up to max-replica-lag. An unhealthy standby
- * becomes healthy again only when its lag is at most half of max-replica-lag. This prevents flapping.
+ * Remembers which standbys were healthy. A standby becomes unhealthy when its lag exceeds max-replica-lag. It becomes
+ * healthy again only when its lag is at most half of max-replica-lag. This prevents flapping.
  */
 export class RouteViews {
   readonly #topology: Latest<PublishedTopology | undefined>;

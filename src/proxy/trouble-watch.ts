@@ -49,7 +49,10 @@ export class TroubleWatch implements Service {
     }
   }
 
-  /** Ignores a PgBouncer that does not answer, because RouteApplier already logs that. */
+  /**
+   * Polls the pools of each PgBouncer. A PgBouncer that does not answer is skipped silently, because RouteApplier
+   * already logs that.
+   */
   async #watchPools(signal: AbortSignal): Promise<void> {
     const { bouncers, isPaused, onTrouble, interval = INTERVAL } = this.#options;
     while ((await sleep(interval, signal)) === 'elapsed') {

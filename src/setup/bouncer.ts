@@ -48,11 +48,11 @@ export async function startBouncer(
   const isReady = (): Promise<boolean> => bouncer.databases(signal).then(() => true, () => false); // oxfmt-ignore
   if (await isReady()) return system.enable('pgcm-proxy');
 
-  // The configuration of Debian's package contains no password, so pgcm cannot control this PgBouncer yet.
+  // Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet.
   if ((await system.read(INI)) !== undefined) await rename(INI, `${INI}.before-pgcm`);
   await system.write(USERS, `"pgbouncer" "${password}"\n`, file);
   await system.enable('pgcm-proxy');
-  const look = 'Look at its log: journalctl --unit pgcm-proxy';
+  const look = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
   const isWritten = async (): Promise<boolean> => (await system.read(INI)) !== undefined;
   await until('waiting for the configuration of PgBouncer', 30_000, isWritten, look, signal);
   await system.run('systemctl', ['enable', '--quiet', 'pgbouncer']);

@@ -85,9 +85,9 @@ function toToml(settings: Settings, header = HEADER): string {
 
 export interface EtcdStart {
   readonly host: Host;
-  /** All members as NAME=URL, including this host. */
+  /** All etcd members as NAME=URL, including this host. */
   readonly members: readonly string[];
-  /** `new` creates a cluster. With `existing`, etcd refuses to start without the other members. */
+  /** `new` creates an etcd cluster. `existing` joins one, and fails if the other etcd members are unreachable. */
   readonly state: 'new' | 'existing';
 }
 
@@ -117,7 +117,8 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
     // Requests through etcd's HTTP gateway would use etcd's own certificate, and so get full access.
     ENABLE_GRPC_GATEWAY: 'false',
-    // With these two values and a local network, etcd needs less than a second to replace a lost leader.
+    // With this heartbeat interval, this election timeout and a local network, etcd needs less than a second to replace
+    // a lost leader.
     HEARTBEAT_INTERVAL: '50',
     ELECTION_TIMEOUT: '500',
     AUTO_COMPACTION_RETENTION: '1h',

@@ -17,13 +17,13 @@ const LOOK = `Look at its log: journalctl --unit ${UNIT}`;
 /** The etcd role of application hosts. */
 export const APP_ROLE = 'pgcm-app';
 
-/** With three members, etcd continues if one of them is lost. More members would only make each write slower. */
+/** The target number of etcd members. Three members survive the loss of one. More would only slow down writes. */
 const ENOUGH = 3;
 
 /** The poll interval and the timeout for reads from etcd. */
 export const reading = { pollInterval: 60_000, getTimeout: 5_000 };
 
-/** Connects with the certificate of this host, and closes the connection after `work`. */
+/** Connects to etcd with the certificate of this host, and closes the connection after `work`. */
 export async function withEtcd<T>(
   endpoints: readonly string[],
   given: Pick<Surroundings, 'system' | 'log' | 'externalEtcd'>,
@@ -87,8 +87,8 @@ export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean>
 }
 
 /**
- * Enables authentication in etcd: every client needs a certificate of this cluster. Application hosts may only do what
- * a proxy needs.
+ * Enables authentication in etcd: every client needs a certificate from this cluster's CA. Application hosts get only
+ * the permissions that a proxy needs.
  */
 export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void> {
   const admin = new EtcdAdmin(etcd);

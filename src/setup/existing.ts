@@ -51,7 +51,7 @@ export async function checkExisting(system: System, { place: { port } }: Existin
     throw new PgcmError(
       'refused',
       'PostgreSQL on this host accepts no connections from other hosts, so standbys cannot copy its data. ' +
-        'This command allows the connections, and restarts PostgreSQL: ' +
+        'To allow these connections and restart PostgreSQL, run: ' +
         `runuser -u postgres -- psql -p ${port} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
     );
   }
@@ -74,7 +74,7 @@ export async function openExisting(system: System, { place: { port } }: Existing
   await sql(system, port, 'SELECT pg_reload_conf()');
 }
 
-/** Adds text to a configuration file, unless the file contains the text already. Keeps its owner and mode. */
+/** Adds text to a configuration file, unless the file contains the text already. The file keeps its owner and mode. */
 async function append(system: System, path: string, first: string, last: string): Promise<void> {
   // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. That would
   // trick root into reading or overwriting any file. So access the file as postgres.

@@ -4,7 +4,7 @@ import type { Etcd } from '../etcd/client/client.js';
 import type { Settings } from './configuration.js';
 import { places } from './places.js';
 
-/** An etcd that the administrator has set up. pgcm does not change its members and users. */
+/** An etcd cluster that the administrator has set up. pgcm does not change its etcd members or etcd users. */
 export interface ExternalEtcd {
   /** The options with which pgcm reaches this etcd. */
   readonly settings: Settings;

@@ -10,13 +10,13 @@ export interface Host {
   readonly address: string;
 }
 
-/** This address is reserved for documentation (RFC 5737), so only the default route matches it. */
+/** A destination that only the default IP route matches: the address is reserved for documentation (RFC 5737). */
 const ELSEWHERE = '192.0.2.1';
 
 /**
  * Finds the address at which other hosts reach this host. Debian maps the name of the host to 127.0.1.1, so resolving
  * the name does not help.
- * @param towards the address of a host in the same network
+ * @param towards the address of another host in the cluster's network
  */
 export async function ownAddress(towards: string = ELSEWHERE): Promise<string> {
   const used = await addressTowards(towards);

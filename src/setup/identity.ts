@@ -13,7 +13,10 @@ import { ownAddresses, type Host } from './host.js';
 import { places } from './places.js';
 import { allOfPgcm, everybody, onlyJoinService, onlyPostgres, type System } from './system.js';
 
-/** The private key of this host. It never leaves this host, and stays the same if the certificate is renewed. */
+/**
+ * Returns the private key of this host, and creates it on first use. The key never leaves this host, and stays the same
+ * if the certificate is renewed.
+ */
 export async function ownKey(system: System): Promise<string> {
   const known = await system.read(places.key);
   if (known !== undefined) return known;
@@ -27,8 +30,8 @@ export function appSubject({ name }: Pick<Host, 'name'>): Subject {
 }
 
 /**
- * etcd refuses connections from a peer whose source address is not in the peer's certificate. So the certificate
- * contains all addresses of this host.
+ * Returns the names and addresses for the certificate of a database host. All addresses of this host are included,
+ * because etcd rejects a peer that connects from an address missing from the peer's certificate.
  */
 function databaseSubject({ name, address }: Host): Subject {
   const names = [address, ...ownAddresses(), '127.0.0.1', 'localhost', name, hostname()];
@@ -36,8 +39,8 @@ function databaseSubject({ name, address }: Host): Subject {
 }
 
 /**
- * Every database host has the key of the certificate authority, so it signs its own certificate. An existing
- * certificate is kept until it is due for renewal.
+ * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
+ * key of the certificate authority. An existing certificate is kept until it is due for renewal.
  * @returns whether there is a new certificate
  */
 export async function signOwnCertificate(

@@ -27,7 +27,7 @@ export interface Surroundings {
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
- * @param data the data directory of an existing database. Pass an empty string to create a new database.
+ * @param data the path of an existing data directory to take over, or an empty string to create a new one
  */
 export async function initSteps(given: Surroundings, data: string): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;

@@ -12,7 +12,7 @@ export const joinRequest = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('database'),
     ...{ id: z.string(), secret: z.string(), name, publicKey: pem },
-    /** The major versions of PostgreSQL that are installed. */
+    /** The major versions of PostgreSQL that are installed on the new host. */
     postgres: z.array(version),
     etcd: version,
   }),

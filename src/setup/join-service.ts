@@ -38,12 +38,12 @@ export interface JoinServiceOptions {
   readonly say: (text: string) => void;
 }
 
-/** Requests are short. A slow or silent client must not keep the service busy. */
+/** The timeout for receiving a request. Requests are small, and a slow or idle client must not tie up the service. */
 const REQUEST_LIMIT: Milliseconds = 10_000;
 const MOST_CONNECTIONS = 50;
 const LARGEST_BODY = 20_000;
 
-/** Admits new hosts to the cluster. The caller has to call `listen`. */
+/** Creates the HTTPS server that admits new hosts to the cluster. The caller has to call `listen` on it. */
 export function joinService(options: JoinServiceOptions, signal: AbortSignal): Server {
   const { authority, cert, key, say } = options;
   const limits = {
@@ -77,7 +77,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
 }
 
 interface Answer {
-  /** For the log. */
+  /** The line to write to the log. */
   readonly text: string;
   readonly body: object;
 }
@@ -130,7 +130,10 @@ async function admit(
   return { text, body };
 }
 
-/** @param configFile the path of postgresql.conf. Empty if the file is in the data directory, which is copied anyway */
+/**
+ * @param configFile the path of postgresql.conf. It is empty if the file is in the data directory, because the new host
+ * gets a copy of that directory anyway.
+ */
 async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {
   if (configFile === '') return {};
   const folder = dirname(configFile);
@@ -139,7 +142,10 @@ async function configurationFiles(configFile: string): Promise<DatabaseAnswer['f
   return Object.fromEntries(await Promise.all(read));
 }
 
-/** A standby needs the primary's major version of PostgreSQL. An older etcd cannot join a newer one. */
+/**
+ * Checks the software versions of a joining host. It needs the same major version of PostgreSQL as the primary. Its
+ * etcd must not be older than the etcd on this host.
+ */
 function requireVersions(
   { secrets, etcdVersion, isExternalEtcd }: JoinServiceOptions,
   { name, postgres, etcd }: Extract<JoinRequest, { kind: 'database' }>,
@@ -154,7 +160,7 @@ function requireVersions(
   if (isExternalEtcd || numberOf(etcd) >= numberOf(etcdVersion)) return;
   throw new PgcmError(
     'refused',
-    `${hostname()} runs etcd ${etcdVersion}, and ${name} has the older version ${etcd}, which cannot join. Update ${name}, ` +
+    `${hostname()} runs etcd ${etcdVersion}, and ${name} has the older version ${etcd}, which cannot join. Update etcd on ${name}, ` +
       `or create the cluster on the host with the oldest version`,
   );
 }
@@ -165,7 +171,7 @@ function numberOf(version: string): number {
   return major * 1_000 + minor;
 }
 
-/** Gives an application host a new certificate, unless an administrator has removed it from the cluster. */
+/** Gives an application host a new certificate, unless an administrator has removed the host from the cluster. */
 async function renew(
   options: JoinServiceOptions,
   { socket }: IncomingMessage,

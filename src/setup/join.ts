@@ -113,8 +113,8 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
 }
 
 /**
- * If `pgcm init` took over an existing PostgreSQL server, copies its configuration files to the same paths on this
- * host.
+ * Copies PostgreSQL's configuration files to this host, keeping their paths. This is needed only if `pgcm init` took
+ * over an existing server whose configuration is outside the data directory.
  */
 async function copyConfiguration(
   system: System,

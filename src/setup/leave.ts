@@ -114,7 +114,10 @@ export function leaveSteps(given: Departure, data: string, system: System): read
   ];
 }
 
-/** Removes a host that is lost. @throws PgcmError `refused` if the host still runs, or was the last primary */
+/**
+ * Removes a host that is lost. @throws PgcmError `refused` if pgcm still runs on the host, or if etcd still lists the
+ * host as the primary
+ */
 export async function removeHost(given: Departure): Promise<void> {
   const { name, etcd, isExternalEtcd, log, signal } = given;
   const { members, reports } = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
@@ -134,7 +137,7 @@ export async function removeHost(given: Departure): Promise<void> {
   }
   await requireOtherPrimary(
     given,
-    'No other member has replaced it. Start this host, or see "All members that may be promoted are lost" in docs/troubleshooting.md',
+    'No other member has replaced it. Start that host, or see "All members that may be promoted are lost" in docs/troubleshooting.md',
   );
   await forget(given);
 }

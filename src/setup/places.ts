@@ -16,7 +16,7 @@ export const places = {
    */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,
-  /** Settings of PostgreSQL for this host only. postgresql.conf includes this file. */
+  /** PostgreSQL settings for this host only. The main postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
   /** The password of the role `replicator`, with which standbys connect to the primary. */
   standbyPassfile: `${folder}/standby.pgpass`,

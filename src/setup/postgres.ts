@@ -10,7 +10,7 @@ import { everybody, onlyPostgres, type System } from './system.js';
 const UNIT = 'pgcm-supervise';
 const LOOK = `Check the service log: journalctl --unit ${UNIT}`;
 
-/** Creates the database of a new cluster. */
+/** Runs `pgcm create`, which initializes the PostgreSQL data directory of a new cluster. */
 export async function createDatabase(system: System, { passwords }: ClusterSecrets): Promise<void> {
   const password = '/etc/pgcm/standby-password';
   const files = ['--config-file', places.config, '--standby-password-file', password];
@@ -52,7 +52,7 @@ export async function waitForCopy(
   await until('waiting for the copy of the data', 24 * 3_600_000, streams, LOOK, signal);
 }
 
-/** Keeps the next statements out of the log of PostgreSQL, and stores their passwords as SCRAM hashes. */
+/** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */
 const PROTECT_PASSWORDS = `
   SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
   SET password_encryption = 'scram-sha-256';`;

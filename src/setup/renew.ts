@@ -40,9 +40,9 @@ export async function renew(given: Renewal): Promise<void> {
     await system.write(places.reloadPending, '', everybody);
     say('this host has a new certificate, which is valid for a year');
   }
-  // If a reload fails, the marker file stays, so the next run tries again.
+  // If a reload fails, the marker file `places.reloadPending` stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
-  // Only PostgreSQL and PgBouncer need a reload. All other programs notice the new files by themselves.
+  // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
   if (authority !== undefined) {
     const { place } = clusterSecrets.parse(JSON.parse((await system.read(places.secrets)) ?? '{}'));
     await sql(system, place.port, 'SELECT pg_reload_conf()');

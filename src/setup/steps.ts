@@ -48,7 +48,7 @@ const PAUSE: Milliseconds = 200;
 /**
  * Polls `check` until it returns true.
  * @param advice what the administrator should do after a timeout; appended to the error message
- * @throws PgcmError `timed-out` with the last error of `check`
+ * @throws PgcmError with the code `timed-out` after `limit`. If the last check threw, the message includes its error.
  */
 export async function until(
   what: string,

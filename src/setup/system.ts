@@ -17,7 +17,7 @@ export const everybody: Access = { owner: 'root:root', mode: 0o644 };
 /** Readable by the group pgcm. On Debian, PgBouncer and PostgreSQL run as the user postgres, which is in this group. */
 export const allOfPgcm: Access = { owner: 'root:pgcm', mode: 0o640 };
 export const onlyPostgres: Access = { owner: 'postgres:postgres', mode: 0o600 };
-/** Readable only by the join service, which admits new hosts. PostgreSQL must not read these files. */
+/** Readable only by the join service, which admits new hosts. For files that PostgreSQL must not read. */
 export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };
 
 export interface RunOptions {
@@ -37,7 +37,7 @@ export class System {
     this.#signal = signal;
   }
 
-  /** @returns the standard output. @throws PgcmError `unavailable` if the program fails */
+  /** Runs a program and returns its stdout. @throws PgcmError with the code `unavailable` if the program fails */
   async run(program: string, args: readonly string[], options: RunOptions = {}): Promise<string> {
     const [file, all] = command(program, args, options);
     const limits = { timeout: TIMEOUT, ...options, signal: this.#signal };
@@ -55,7 +55,7 @@ export class System {
     return status === 0;
   }
 
-  /** Undefined if the file does not exist. */
+  /** Returns the content of a file, or undefined if the file does not exist. */
   async read(path: string): Promise<string | undefined> {
     return ifExists(readFile(path, 'utf8'));
   }

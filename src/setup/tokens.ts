@@ -17,7 +17,10 @@ const VALID: Milliseconds = 3_600_000;
 export interface Token {
   readonly id: string;
   readonly secret: string;
-  /** Identifies the certificate authority of the cluster. The new host uses it to detect an impostor. */
+  /**
+   * Identifies the certificate authority of the cluster. The joining host uses it to verify the server that it connects
+   * to.
+   */
   readonly fingerprint: Buffer;
 }
 

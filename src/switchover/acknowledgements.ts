@@ -13,9 +13,9 @@ const GRACE: Milliseconds = 1_000;
 
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
- * in the meantime. Does not wait for proxies that --force excludes (`exempt` in the plan).
+ * in the meantime. Does not wait for proxies that --force excludes (`exempt` in the switchover plan).
  * @returns the ids of the proxies that have paused their clients
- * @throws PgcmError as soon as one proxy fails, or `timed-out` if a proxy does not report in time
+ * @throws PgcmError as soon as a proxy fails to pause or disappears, or if a proxy does not report in time
  */
 export async function untilProxiesPaused(
   context: SwitchoverContext,
@@ -28,7 +28,7 @@ export async function untilProxiesPaused(
     const counted = proxies.filter(({ id }) => !exempt.has(id));
     for (const { id } of counted) expected.add(id);
     // Record which proxies `untilProxiesRun` must wait for later. Include those that have not reported a pause yet,
-    // because they may already have paused.
+    // because a proxy pauses before its report arrives.
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
     for (const { id } of counted.filter((proxy) => isPaused(proxy, context))) paused.add(id);

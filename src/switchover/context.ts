@@ -63,13 +63,13 @@ export type Move =
 export interface Pausing {
   /** When pgcm began to pause the clients, on the monotonic clock. */
   readonly since: Milliseconds;
-  /** The address of the primary in etcd before the move. */
+  /** The route (the primary's address) that etcd held before the move. */
   readonly from: Route;
   /** Nodes that have PgBouncers but no registered proxy. `pgcm supervise` pauses these PgBouncers. */
   readonly byRpc: readonly NodeApi[];
   /** The ids of all proxies that may have paused their clients. */
   readonly proxies: ReadonlySet<string>;
-  /** When the step `release`, which resumes the clients, succeeded or failed. Undefined until then. */
+  /** The time at which the step `release` (resuming the clients) ended, even if it failed. Undefined until then. */
   readonly until: Milliseconds | undefined;
 }
 
@@ -90,20 +90,22 @@ export interface Plan {
 export interface SwitchoverContext extends SwitchoverPorts {
   readonly options: SwitchoverOptions;
   readonly holder: LockHolder;
-  /** Interrupts the run, as Ctrl-C does. Set when the run starts. */
+  /** Interrupts the switchover, as Ctrl-C does. This function is assigned when the switchover starts. */
   stop: (reason: unknown) => void;
-  /** The steps `check` and `lock` set `facts`, `findings` and `plan`. */
+  /** This field and the next two are filled in by the steps `check` and `lock`. */
   facts: Facts | undefined;
   findings: readonly Finding[];
   plan: Plan | undefined;
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
-  /** Watches on etcd. The step `pause` opens them before it pauses clients. They stay open until the run ends. */
+  /**
+   * Watches on etcd. The step `pause` opens them before it pauses clients. They stay open until the switchover ends.
+   */
   watched: { readonly proxies: Watched<ProxyListing>; readonly route: Watched<RouteReading> } | undefined;
   /** Set by the step `pause` before the first PgBouncer is paused. */
   pausing: Pausing | undefined;
   move: Move;
-  /** The node that accepts writes after a failed move. Set only if pgcm found exactly one such node. */
+  /** The node that accepts writes after a failed move. Undefined unless pgcm found exactly one such node. */
   writable: string | undefined;
 }
 

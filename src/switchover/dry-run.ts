@@ -8,7 +8,7 @@ import { examine } from './examine.js';
 import { exitStatus } from './outcome.js';
 import type { Step } from './pipeline.js';
 
-/** Runs the checks and describes the steps. Changes nothing. */
+/** Runs the checks for a switchover, and describes the steps that it would take. Changes nothing. */
 export async function dryRun(
   context: SwitchoverContext,
   steps: readonly Step<SwitchoverContext>[],

@@ -61,9 +61,9 @@ function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undef
 }
 
 /**
- * Findings that often disappear by themselves, and how long pgcm waits for each to disappear. For example, no standby
- * can be promoted for about a second after a failover. This can last several seconds if the cluster manager has a long
- * monitoring interval.
+ * Findings that often disappear by themselves, and how long pgcm waits for each to disappear. For example, after a
+ * failover it takes about a second until a standby is eligible for promotion. It can take several seconds if the
+ * cluster manager has a long monitoring interval.
  */
 const settling: Readonly<Record<string, Milliseconds>> = {
   'pending-action': 10_000,
@@ -121,7 +121,10 @@ function addWaited(
   return refusing(context.findings, context.options);
 }
 
-/** @throws PgcmError `refused` if there are refusals. The message contains each finding and what to do about it. */
+/**
+ * @throws PgcmError `refused` if any finding blocks the switchover. The message contains each finding and what to do
+ * about it.
+ */
 export function requireNone(refusals: readonly Finding[]): void {
   if (refusals.length === 0) return;
   const force = refusals.every(({ weight }) => weight === 'overridable');

@@ -16,7 +16,7 @@ export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }
 
-/** @throws PgcmError `unavailable` if the member's API did not answer during the `check` step */
+/** @throws PgcmError with the code `unavailable` if the member's API did not answer during the `check` step */
 export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   const node = facts?.nodes.find(({ name }) => name === member);
   if (node === undefined)
@@ -24,7 +24,7 @@ export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   return node.api;
 }
 
-/** Returns an API client for every node, starting with the given members. */
+/** Returns the API clients of all nodes. The clients of `members` come first in the list. */
 export function apisFirst(
   { apis, facts }: SwitchoverContext,
   ...members: readonly string[]

@@ -11,9 +11,9 @@ export interface Undo<C> {
   readonly name: string;
   /** What --dry-run prints about this undo. */
   readonly describe: (context: C) => string;
-  /** The undo has a deadline of its own, because the step may have used up its time. */
+  /** The time limit for the undo. It is separate from the step's limit, because the step may have timed out. */
   readonly timeout: (context: C) => Milliseconds;
-  /** Set if this undo resumes paused clients. It then runs before every other undo. */
+  /** True if this undo resumes paused clients. It then runs before every other undo. */
   readonly clientsFirst?: true;
   run(context: C, signal: AbortSignal): Promise<void>;
 }
@@ -33,12 +33,12 @@ export interface Step<C> {
    */
   readonly undoes?: string;
   /**
-   * Set if this step only checks the cluster or takes the lock. If the step fails with the error code `refused` or
-   * `lock-held`, the outcome of the switchover is `refused`.
+   * True if this step only checks the cluster or takes the failover lock. If the step fails with the error code
+   * `refused` or `lock-held`, the outcome of the switchover is `refused`.
    */
   readonly refuses?: true;
   /**
-   * Set if this step cleans up after the primary has moved. By then it is too late to cancel the switchover, so Ctrl-C
+   * True if this step cleans up after the primary has moved. By then it is too late to cancel the switchover, so Ctrl-C
    * does not abort the step. If the step fails, the remaining steps still run, and the outcome is `cleanup-left`.
    */
   readonly cleanup?: true;
@@ -85,9 +85,9 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
 }
 
 /**
- * Runs the steps in order. A failed step stops the pipeline, unless it is a clean-up step. At the end, all undos that
- * are still registered run, even if some of them fail. The undo that releases the clients runs first. The other undos
- * follow in reverse step order.
+ * Runs the steps in order. A failed step stops the pipeline, unless it is a clean-up step. At the end, the pipeline
+ * runs every undo that is still registered, even if some of them fail. The undo that resumes the clients runs first.
+ * The other undos follow in reverse step order.
  *
  * @param signal aborts the current step, unless it is a clean-up step
  * @param onStep called each time a step begins, with this step and all later steps

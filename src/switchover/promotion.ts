@@ -47,9 +47,9 @@ export async function untilPrimary(
 }
 
 /**
- * Probes the target during its promotion. When the new address is published, pgcm usually knows already that the target
- * accepts writes. So clients continue some milliseconds earlier. The probes also tell `pgcm supervise` on the target to
- * expect a promotion, so that it notices the promotion sooner.
+ * Probes the target during its promotion. By the time etcd has the new route, pgcm usually knows that the target
+ * accepts writes. This saves a final probe, and shortens the pause by a few milliseconds. The probes also tell `pgcm
+ * supervise` on the target to expect a promotion, so that it notices the promotion sooner.
  */
 class TargetProber {
   readonly #context: SwitchoverContext;
@@ -105,7 +105,7 @@ async function untilPublished(
   }, signal);
 }
 
-/** Waits until the target accepts writes. The route in etcd may point to the target before then. */
+/** Waits until the target accepts writes. This can happen after the route in etcd has changed. */
 async function untilTakesWrites(
   context: SwitchoverContext,
   target: Located,

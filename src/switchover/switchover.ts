@@ -16,7 +16,7 @@ import { pause } from './steps/pause.js';
 import { rejoin } from './steps/rejoin.js';
 
 /**
- * The steps of a failover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
+ * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
  * earlier step fails, pgcm undoes every step that has begun. The undo actions are `release`, `unmigrate` and `unlock`.
  * A successful run needs these actions too, so `undoing()` adds them to the list as regular steps.
  */

@@ -29,7 +29,7 @@ export interface HttpServerOptions {
 }
 
 export interface HttpServer extends Service {
-  /** Resolves with the port when the server listens. If it cannot listen, `run` throws. */
+  /** Resolves with the port once the server is listening. If the server cannot bind the port, `run` throws. */
   readonly listening: Promise<number>;
 }
 

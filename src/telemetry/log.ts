@@ -29,8 +29,8 @@ export function createLog({ write, format }: LogOptions): Log {
 }
 
 /**
- * Merges the common fields from `with()` and the fields of the event. A child logger of pino would write a field twice
- * if both contain it.
+ * Returns a Log that adds the `common` fields to every event. It does not use a pino child logger, which would write a
+ * field twice if the field is in both `common` and the event.
  */
 function wrap(logger: Logger, common: Fields): Log {
   const at =

@@ -12,7 +12,8 @@ export function healthPage(check: () => HealthAnswer): Page {
 }
 
 /**
- * Like `healthPage`, but accepts `?lag=`, the maximum lag of a standby, for example `1048576` (bytes of WAL) or `16MB`.
+ * Like `healthPage`, but the request can set the maximum replication lag, in bytes of WAL: `?lag=1048576` or
+ * `?lag=16MB`. The default is `usual`.
  */
 export function lagPage(usual: number, check: (mostLag: number) => HealthAnswer): Page {
   return (query) => {

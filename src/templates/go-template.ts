@@ -7,7 +7,10 @@ export interface GoOnly {
 }
 
 export interface Translation {
-  /** The translated template. It is as long as the original, so error messages show the correct line and column. */
+  /**
+   * The translated template. It has the same length as the Go template, so error messages show the correct line and
+   * column.
+   */
   readonly text: string;
   /**
    * Whether the template contains a Go-style comment. If such a comment is alone on its line, Handlebars would remove
@@ -30,8 +33,8 @@ const GO_WORDS =
 
 /**
  * Translates the placeholders and comments of Go's text/template into the syntax of Handlebars. Everything else stays
- * unchanged. This lets pgcm read templates written for its predecessor, pgsql-cluster-manager, which use placeholders
- * such as `{{.Host}}` or `{{- .Host -}}`.
+ * unchanged. This lets pgcm read templates written for its predecessor, pgsql-cluster-manager. Those templates use
+ * placeholders such as `{{.Host}}` or `{{- .Host -}}`.
  */
 export function fromGoTemplate(text: string): Translation {
   let hasGoComment = false;
@@ -60,7 +63,7 @@ export function fromGoTemplate(text: string): Translation {
   return { text: translated, hasGoComment, goOnly };
 }
 
-/** `{{- ` and ` -}}` remove the white space next to them, as `{{~` and `~}}` do in Handlebars. */
+/** Translates Go's markers for trimming whitespace, `{{- ` and ` -}}`, into `{{~` and `~}}`. */
 function translateTrims(mustache: string): string {
   return mustache.replace(/^\{\{-(?=\s)/, '{{~').replace(/(?<=\s)-\}\}$/, '~}}');
 }

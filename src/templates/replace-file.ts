@@ -23,7 +23,7 @@ import { promisify } from 'node:util';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { abortError } from '../util/deadline.js';
 
-/** The mode of a new file, which may contain passwords. */
+/** The default mode of a new file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
 
 /** A temporary file older than this counts as abandoned, even if the process that created it is still running. */
@@ -38,7 +38,7 @@ let count = 0;
 /** The target paths whose leftover temporary files this process has already cleaned up. */
 const swept = new Set<string>();
 
-/** Undefined attributes are taken from the file that is replaced. */
+/** The owner and mode of the new file. Any that are undefined are copied from the old file. */
 export interface Attributes {
   readonly uid?: number | undefined;
   readonly gid?: number | undefined;
@@ -59,8 +59,8 @@ export interface Replacing {
  * new content, even after a power loss. For this, pgcm writes a temporary file in the same folder, flushes it to the
  * disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
  *
- * Most calls here are synchronous, because that is faster on a busy machine, and paused clients wait for this write
- * during a switchover. Only calls that could block on a stalled disk are asynchronous.
+ * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
+ * this write during a switchover. Only calls that could block on a stalled disk are asynchronous.
  *
  * @param signal if it is aborted before the rename, the old file stays in place
  * @throws PgcmError `unavailable` if the file could not be replaced, or if a step after the replacement failed
@@ -208,7 +208,7 @@ function temporaryPrefix(target: string): string {
   return `.${basename(target)}.pgcm-`;
 }
 
-/** Called when the target already has the right content. */
+/** Deletes abandoned temporary files beside the target. Call this only once the target is up to date. */
 async function removeStaleTemporaries(target: string): Promise<void> {
   try {
     await removeStaleBeside(target);

@@ -85,7 +85,7 @@ function checkMustache(node: hbs.AST.MustacheStatement, walk: Walk): void {
   }
   const { shape, key } = resolve(path, walk);
   if (shape.kind === 'fields')
-    throw new Found(path, `${path.original} has no text of its own: use ${namesIn(shape, path)}`);
+    throw new Found(path, `${path.original} is an object: use ${namesIn(shape, path)}`);
   if (shape.kind === 'list') throw new Found(path, `${path.original} is a list: use #each`);
   if (shape.optional === true && !walk.present.has(key)) throw mayBeMissing(path, path.original);
 }
@@ -132,7 +132,8 @@ interface Resolved {
 }
 
 /**
- * @throws a `Found` error if the path is unknown in this scope, or reads a field of an optional object without an #if
+ * Looks up the type of a path, such as `Sync.Name`. Throws a `Found` error if the path is unknown in this scope, or if
+ * it reads a field of an optional object outside an #if.
  */
 function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk): Resolved {
   const unknown = (): Found =>
@@ -150,11 +151,11 @@ function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk):
   let key = String(at);
   for (const part of parts) {
     if (shape?.optional === true && !present.has(key)) throw mayBeMissing(path, parts.slice(0, -1).join('.'));
-    // Use hasOwn, because every object has a property "constructor".
+    // Use hasOwn, so that inherited properties such as "constructor" do not count as known names.
     shape = shape?.kind === 'fields' && Object.hasOwn(shape.fields, part) ? shape.fields[part] : undefined;
     key = `${key}.${part}`;
   }
-  // A whole object has only one valid use: testing whether an optional object exists, as in {{#if Sync}}.
+  // A path may end at an object only if that object is optional, so that {{#if Sync}} can test whether it exists.
   if (shape === undefined || (shape.kind === 'fields' && shape.optional !== true)) throw unknown();
   used.add(path.original);
   if (at === 0 && parts[0] !== undefined) used.add(parts[0]);

@@ -17,7 +17,7 @@ export interface TemplateFileOptions {
 
 /**
  * A template file, such as the one for PgBouncer's configuration. Before each use, the file is read again if it has
- * changed. If the new version is invalid, the last valid version stays in use. Otherwise a typo could prevent clients
+ * changed. If the new version is invalid, the last valid version stays in use. This way, a typo cannot prevent clients
  * from reaching a new primary.
  */
 export class TemplateFile {
@@ -84,7 +84,7 @@ async function readTemplate(
   return { stamp, text, compiled };
 }
 
-/** Returns a fingerprint that changes whenever the file does. Undefined if the file is missing. */
+/** Returns a fingerprint that changes whenever the file does, or undefined if the file is missing. */
 function stampOf(path: string): string | undefined {
   try {
     const { ino, size, mtimeNs, ctimeNs } = statSync(path, { bigint: true });

@@ -28,8 +28,8 @@ const member: Shape = {
 const members: Shape = { kind: 'list', item: member };
 
 /**
- * Every name that a template may use. pgcm refuses other names, because Handlebars would replace a misspelt name with
- * an empty string. With an empty `host=`, PgBouncer would connect to its own machine.
+ * Every variable name that a template may use. pgcm refuses other names, because Handlebars would replace a misspelt
+ * name with an empty string. With an empty `host=`, PgBouncer would connect to its own machine.
  */
 export const templateNames = {
   kind: 'fields',
@@ -81,7 +81,7 @@ function named({ name, address, role, syncState, lag, healthy }: ViewedMember): 
   };
 }
 
-/** Reserved for documentation (RFC 5737). */
+/** An IP address from a range that RFC 5737 reserves for examples. */
 const SAMPLE_HOST = parseAddress('192.0.2.1');
 
 /** The values of an imaginary cluster with a primary and a standby. Templates are tested with these values. */

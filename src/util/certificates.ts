@@ -75,7 +75,7 @@ export class Certificates implements Pem, Service {
     return this.current.value.key;
   }
 
-  /** When the certificate of pgcm expires. Undefined if only a CA is set. */
+  /** The expiry date of pgcm's own certificate, or undefined if only a CA is configured. */
   get expires(): Date | undefined {
     return this.cert && new Date(new X509Certificate(this.cert).validTo);
   }

@@ -24,7 +24,8 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
  * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. At that
  * moment, this function throws, even if `work` ignores its signal. So a frozen server cannot block the caller.
  *
- * @throws PgcmError `timed-out` (its message contains `what`) or `aborted`, or whatever `work` throws
+ * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
+ * are rethrown.
  */
 export async function runWithDeadline<T>(
   what: string,
@@ -120,8 +121,8 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Returns a signal that is aborted together with `signal`. Node does not warn if the returned signal has many
- * listeners.
+ * Returns a signal that is aborted together with `signal`. You can add any number of listeners to the returned signal
+ * without triggering Node's MaxListenersExceededWarning.
  */
 export function manyListeners(signal: AbortSignal): AbortSignal {
   const following = AbortSignal.any([signal]);

@@ -52,7 +52,7 @@ function trim(n: number): string {
   return String(Number(n.toFixed(9)));
 }
 
-/** Removes the rounding errors of floating point numbers. */
+/** Rounds to the nearest nanosecond, to remove floating-point errors. The result is still in milliseconds. */
 function toNanosecond(ms: number): number {
   const nanoseconds = Math.round(ms * 1e6);
   return Number.isSafeInteger(nanoseconds) ? nanoseconds / 1e6 : ms;

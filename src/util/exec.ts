@@ -15,7 +15,7 @@ export interface ExecOptions {
   readonly timeout: Milliseconds;
   /** The program is killed if it prints more characters than this. */
   readonly maxOutput?: number;
-  /** The standard input. */
+  /** Text to send to the program's standard input. */
   readonly input?: string;
   /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
@@ -61,7 +61,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       ended = error;
       if (child.pid !== undefined) killGroup(child.pid);
       // A child process in another process group survives the kill, and so does a program stuck in disk I/O.
-      // The caller must not wait for such processes.
+      // Close the pipes and give up after KILL_GRACE, so that such a process cannot block the caller.
       pipes.stdout?.destroy();
       pipes.stderr?.destroy();
       setTimeout(() => {
@@ -97,7 +97,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
         }
       });
     }
-    // If somebody has killed the program, its children may live on, and keep the pipes open.
+    // If the program died from a signal, kill its children too. Otherwise they could keep the pipes open.
     child.on('exit', (status) => {
       if (status === null && child.pid !== undefined) killGroup(child.pid);
     });

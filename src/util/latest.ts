@@ -43,7 +43,7 @@ export function anyChanged(
   signal: AbortSignal,
   ms?: number,
 ): Promise<'changed' | 'timed-out' | 'aborted'> {
-  // All listeners are removed at the end, because they would otherwise pile up in a long-running daemon.
+  // `done` removes all listeners. Otherwise they would pile up in a long-running daemon.
   if (signal.aborted) return Promise.resolve('aborted');
   return new Promise((resolve) => {
     const done = (how: 'changed' | 'timed-out' | 'aborted'): void => {

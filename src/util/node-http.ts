@@ -2,7 +2,7 @@ import type * as Http from 'node:http';
 import { createRequire } from 'node:module';
 
 /**
- * An `import` of `node:http` also loads the implementation of `fetch`, which takes 10 MB of memory in each process.
- * `require` avoids this.
+ * The module `node:http`, loaded with `require`. An `import` would also load the implementation of `fetch`, which takes
+ * 10 MB of memory in each process.
  */
 export const http = createRequire(import.meta.url)('node:http') as typeof Http;

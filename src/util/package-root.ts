@@ -3,8 +3,8 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /**
- * The path of a file in the package of pgcm, such as the .proto file. Searches upwards for the root of the package,
- * beginning in the folder of this source file.
+ * Returns the absolute path of a file that ships with pgcm, such as the .proto file. `path` is relative to the folder
+ * that contains pgcm's package.json.
  */
 export function packageFile(...path: readonly string[]): string {
   let folder = dirname(fileURLToPath(import.meta.url));

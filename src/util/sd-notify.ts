@@ -18,8 +18,9 @@ export interface NotifyOptions {
 }
 
 /**
- * Tells systemd when the daemon is ready, and then sends regular watchdog messages. Node.js cannot write to systemd's
- * notification socket, so this function runs systemd-notify. The unit needs NotifyAccess=all for that.
+ * Creates a background task that tells systemd when the daemon is ready, and then sends regular watchdog messages.
+ * Node.js cannot write to systemd's notification socket, so the task runs systemd-notify. The unit needs
+ * NotifyAccess=all for that.
  *
  * @returns undefined if NOTIFY_SOCKET is not set, which means that systemd expects no notifications
  */

@@ -10,7 +10,7 @@ const NO_NAME = 'address.invalid';
 export interface TlsHost {
   /** The options for the gRPC channel. */
   readonly channel: Readonly<Record<string, string>>;
-  /** Checks the certificate against the real host. Ignores the TLS server name, which may be NO_NAME. */
+  /** Checks the certificate against the host passed to `tlsHost`. Ignores the TLS server name, which may be NO_NAME. */
   readonly verify: { checkServerIdentity(name: string, peer: PeerCertificate): Error | undefined };
   /** When the certificate of the host expires. Undefined until the first connection. */
   readonly expires: () => Date | undefined;

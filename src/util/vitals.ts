@@ -2,7 +2,9 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from './clock.js';
 import { formatDuration } from './durations.js';
 
-/** A margin for very busy machines: one iteration of a loop may exceed its timeouts by this much. */
+/**
+ * A margin for very busy machines: a loop counts as stuck only if an iteration overruns its timeouts by more than this.
+ */
 export const STUCK_AFTER: Milliseconds = 30_000;
 
 interface Loop {

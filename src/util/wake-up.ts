@@ -23,8 +23,8 @@ export class WakeUp {
   }
 
   /**
-   * Calls `wake` on a pending wake-up, or else on the next one. Returns a function that unsubscribes. `anyChanged` in
-   * latest.ts uses this to wait for several sources at once.
+   * Calls `wake` once: right away if a wake-up is pending, otherwise at the next wake-up. Returns a function that
+   * unsubscribes. `anyChanged` in latest.ts uses `onNext` to wait for several sources at once.
    */
   onNext(wake: () => void): () => void {
     const wakeAndClear = (): void => {

@@ -5,7 +5,7 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
 export const onlyInFullRun =
-  '`npm test` already tests a switchover and the loss of a primary with this agent';
+  '`npm test` already tests a switchover and the loss of a primary with the pgcm resource agent';
 
 interface Record {
   readonly primary: string;
@@ -76,7 +76,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
       assert.equal(
         await sql(node, 'SELECT count(*) FROM kept'),
         '1',
-        `${node} has lost the row, or has more rows`,
+        `${node} should have exactly one row in the table "kept"`,
       );
   });
 

@@ -81,7 +81,7 @@ describe('pgcm cleanup on a real cluster', () => {
     await assertNothingLeft();
   });
 
-  it('cleans up after pgcm failover was killed while moving the primary', async () => {
+  it('cleans up if pgcm failover was killed while moving the primary', async () => {
     const { run } = await HeldRun.at(cluster, 'migrate', 'answer', { args: ['--force'] });
     run.signal('SIGKILL');
     assert.equal(await run.status(), -1);

@@ -31,7 +31,7 @@ export class Cluster {
   }
 
   /**
-   * @param name the name of the playground. Each test file uses a different name.
+   * Starts a new cluster. Each test file must use a different `name`, which becomes the name of the playground.
    * @param options By default, pgcm runs PostgreSQL. That starts faster than Pacemaker or Patroni, and needs less CPU
    * time. If `agent` is set, Pacemaker runs PostgreSQL with that resource agent.
    */
@@ -43,7 +43,7 @@ export class Cluster {
   /**
    * Returns a cluster for tests that do not damage the cluster, its services or its programs. Several test files may
    * use the same cluster, one after another. So the primary may have moved, and earlier tests may have left switchover
-   * reports, counter values and table rows behind.
+   * reports, non-zero counters and table rows behind.
    * @param name the name of the playground, used only if sharing is off (PGCM_TEST_SHARED is not set)
    */
   static shared(name: string): Promise<Cluster> {
@@ -85,7 +85,7 @@ export class Cluster {
     return this.playground.exec(host, argv);
   }
 
-  /** The output of a command that must succeed. */
+  /** Runs a command and returns its output. Throws if the command fails. */
   async output(host: string, ...argv: string[]): Promise<string> {
     const { status, stdout, stderr } = await this.run(host, ...argv);
     assert.equal(
@@ -105,9 +105,9 @@ export class Cluster {
   }
 
   /**
-   * Writes the route, which is the address of the primary in etcd. A large value goes to etcdctl through stdin, because
-   * it may not fit on the command line. A short value is passed as an argument, because it may be empty, and etcdctl
-   * rejects an empty stdin.
+   * Writes the route (the address of the primary) to etcd. A large value goes to etcdctl through stdin, because it may
+   * not fit on the command line. A short value is passed as an argument, because it may be empty, and etcdctl rejects
+   * an empty stdin.
    */
   async putKey(value: string): Promise<void> {
     const put = ['env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, 'put', '--', '/master'];
@@ -118,13 +118,15 @@ export class Cluster {
     assert.equal(status, 0, `the route could not be written to etcd: ${stderr}`);
   }
 
-  /** The keys of all processes that hold the failover lock or wait for it. */
+  /**
+   * Returns the etcd keys of the failover lock: one for the process that holds it, and one for each waiting process.
+   */
   async locks(): Promise<readonly string[]> {
     const keys = await this.etcdctl('get', '--prefix', '--keys-only', '/master/');
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  /** The cluster state as seen from `node`. Defaults to the first node that is powered on. */
+  /** The cluster state as seen from `node`. By default, `node` is the first node that is powered on. */
   async view(node?: string): Promise<ClusterView> {
     const hosts = await this.playground.hosts('postgres');
     const on =

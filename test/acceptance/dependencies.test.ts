@@ -10,7 +10,7 @@ const RIGHT_AGAIN = { limit: 5_000, every: 50, what: 'the daemon works correctly
 
 const INI = '/etc/pgbouncer/pgbouncer.ini';
 
-// The route is the address of the primary in etcd.
+// The route is the address of the primary, as published in etcd.
 describe('a daemon whose dependency fails', () => {
   let cluster: Cluster;
   let primary: string;
@@ -37,7 +37,7 @@ describe('a daemon whose dependency fails', () => {
   const assertStayedUp = async (): Promise<void> =>
     assert.equal(await daemonPids(), pids, 'a daemon has exited or was restarted');
 
-  describe('if the route in etcd is invalid, the proxy changes neither the config file nor PgBouncer', () => {
+  describe('if the route in etcd is invalid, the proxy neither rewrites pgbouncer.ini nor reloads PgBouncer', () => {
     before(async () => {
       // Stop supervise on all nodes, because it would repair the route.
       for (const name of cluster.nodes) await cluster.service(name, 'stop', 'pgcm-supervise');

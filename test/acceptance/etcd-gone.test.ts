@@ -8,16 +8,16 @@ import { Session } from './session.js';
 
 export const onlyInFullRun = 'in this test, etcd is down for 40 s';
 
-// In this test, all of etcd is down for longer than any lease or retry delay of the daemons. By default, the outage
-// takes 40 s. With PGCM_TEST_ETCD_OUTAGE=600, it takes ten minutes.
+// In this test, all etcd members are down. The outage outlasts every lease TTL and every retry delay in pgcm. It lasts
+// 40 s by default, or ten minutes with PGCM_TEST_ETCD_OUTAGE=600.
 
 const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
 /** How often each client runs a statement during the outage. */
 const statementEveryMs = 1_000;
 /**
- * How long the daemons may take after the outage to register in etcd, and to apply a new route (the address of the
- * primary in etcd). They normally need less than 2 s, and the test prints the actual time. The limit leaves headroom
- * for a busy machine, but still catches a reconnect backoff that grows far beyond 500 ms.
+ * The time limit for the proxies to register in etcd after the outage, and to apply a new route (the primary's
+ * address). They normally need less than 2 s, and the test prints the actual time. The limit leaves headroom for a busy
+ * machine, but still catches a reconnect backoff that grows far beyond 500 ms.
  */
 const convergedWithinMs = 5_000;
 /**
@@ -108,7 +108,7 @@ async function open(name: string): Promise<Bouncer> {
   };
 }
 
-/** Checks that the connections on both sides of PgBouncer are still the same. @returns how long the query took */
+/** Checks that the client still reaches the same backend as before the outage. @returns how long the query took */
 async function stillServed({ name, session, backend }: Bouncer): Promise<number> {
   const start = performance.now();
   assert.equal(
@@ -119,7 +119,7 @@ async function stillServed({ name, session, backend }: Bouncer): Promise<number>
   return performance.now() - start;
 }
 
-/** The inode, the modification time and the size of the config file. If the file is replaced, the inode changes. */
+/** The inode, the modification time and the size of pgbouncer.ini. If the file is replaced, the inode changes. */
 function fileOf(host: string): Promise<string> {
   return cluster.output(host, 'stat', '-c', '%i %y %s', '/etc/pgbouncer/pgbouncer.ini');
 }

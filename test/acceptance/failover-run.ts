@@ -10,7 +10,7 @@ export type FailoverLine = Readonly<Record<string, unknown>> & {
   readonly received: number;
 };
 
-/** The program to run: pgcm, a substitute or a wrapper. */
+/** The program to run: pgcm itself, or a test program that replaces or wraps it. */
 export interface FailoverProgram {
   readonly argv: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;

@@ -89,7 +89,8 @@ describe('while the wall clock jumps', () => {
   it('a switchover keeps its lock, keeps the clients paused, and succeeds', async () => {
     const held = await HeldRun.at(cluster, 'pause', 'end', { through: jumping });
     const pausedAt = machineClock();
-    // Wait for 12 s in total. The lease of the lock lasts only 10 s, so pgcm must renew this lease during the jumps.
+    // Wait for 12 s in total. The etcd lease of the failover lock lasts only 10 s, so pgcm must renew it while the
+    // clock is wrong.
     await jump('+6h');
     await delay(6_000);
     await jump('-6h');

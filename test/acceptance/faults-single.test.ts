@@ -118,8 +118,8 @@ describe('switchovers with problems', () => {
 
       // Wait for a healthy standby, so that the expired lock is the only reason to refuse the requests below.
       await cluster.heal();
-      // `pgcm supervise` must now refuse requests from the frozen switchover on every node. Test this on the node that
-      // stayed a standby.
+      // On every node, `pgcm supervise` must now refuse requests from the switchover that was frozen. Test this on the
+      // node that stayed a standby.
       const mandate = mandateOf(frozen.run);
       const mark = await cluster.logMark(roles.third, 'pgcm-supervise');
       const rpcs = ['pause', 'resume', 'migrate', 'unmigrate', 'checkpoint', 'terminate', 'rejoin'];
@@ -138,7 +138,10 @@ describe('switchovers with problems', () => {
     }));
 });
 
-/** The extra fields of some requests. Every request also has a mandate, which names the switchover and its lock. */
+/**
+ * Extra request fields, by gRPC method. Every request also has the field `mandate`, which identifies the switchover and
+ * its lock.
+ */
 const details: Readonly<Record<string, object>> = {
   pause: { timeout: 5, expiry: 5 },
   terminate: { older_than_ms: 3_600_000 },

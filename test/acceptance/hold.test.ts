@@ -18,7 +18,7 @@ import { primaryMoves } from './under-load.js';
 const takeoverLimit = 90_000;
 const never = new AbortController().signal;
 
-// "Clients are held" means: PgBouncer lets them wait until a primary accepts writes, so that they get no errors.
+// "Clients are held" means: PgBouncer makes them wait until a primary accepts writes, so that they get no errors.
 describe('what clients notice when Pacemaker moves or replaces the primary', () => {
   let cluster: Cluster;
   let tables = 0;
@@ -27,7 +27,10 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
   });
   after(() => cluster.down());
 
-  /** Runs `work` while clients write through these PgBouncers. The test fails if an acknowledged write is lost. */
+  /**
+   * Runs `work` while clients write through the PgBouncers on the hosts in `bouncers`. The test fails if an
+   * acknowledged write is lost.
+   */
   async function withLoad(bouncers: readonly string[], work: (load: Load) => Promise<void>): Promise<void> {
     tables += 1;
     const hosts = await cluster.playground.hosts();
@@ -147,7 +150,10 @@ interface Reader {
   stop(): void;
 }
 
-/** Starts a client on a Postgres node. The client uses the PgBouncer of this node, so it works without a network. */
+/**
+ * Starts a client that runs `select 1` in a loop on a Postgres node. The client connects to the local PgBouncer, which
+ * it can still reach when the node is cut off from the network.
+ */
 async function readThrough({ playground }: Cluster, node: string): Promise<Reader> {
   const ask = "timeout 1 psql -XAtqc 'select 1' -h /var/run/postgresql -p 6432 -U app app 2>/dev/null || :";
   const script = `for i in $(seq 600); do ${ask}; sleep 0.2; done`;

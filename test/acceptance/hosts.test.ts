@@ -22,7 +22,7 @@ it('forwards stdin, stdout, stderr and the exit status of a command', async () =
   assert.deepEqual(result, { status: 4, stdout: 'two', stderr: 'three\n' });
 });
 
-it('a host that loses its power boots again with the data on its disk', async () => {
+it('the files of a host survive a power loss', async () => {
   await hosts.check('two', 'echo saved >/root/file');
   await hosts.kill('two');
   await assert.rejects(hosts.check('two', 'true'));

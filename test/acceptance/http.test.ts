@@ -164,8 +164,8 @@ describe('health checks and metrics on a real cluster', () => {
     await sql(third, 'select pg_wal_replay_pause()');
     try {
       await sql(primary, 'create table behind as select generate_series(1, 20000) as n');
-      // Retry, because the data of `pgcm supervise` can be briefly stale on a busy machine. Then all three requests get
-      // 503.
+      // Retry: on a busy machine, the state that `pgcm supervise` has cached can be briefly stale. While it is, all
+      // three requests below get 503.
       const isBehindForSome = async (): Promise<boolean> => {
         const strict = await ask(third, SUPERVISE, '/replica?lag=100kB');
         const others = await Promise.all(

@@ -69,7 +69,7 @@ describe('the installation that the README describes', () => {
     for (const name of names) assert.match(await status('pg01'), new RegExp(`^${name} +${name} `, 'm'));
   });
 
-  it('pgcm init changes nothing if it runs again', async () => {
+  it('running pgcm init a second time changes nothing', async () => {
     // After hosts have joined, two services still update files in the background. Let them finish first.
     // pgcm-renew adds the new etcd members to pgcm's configuration, and pgcm-proxy adds the standbys to PgBouncer's.
     await hosts.check('pg01', 'systemctl start pgcm-renew');
@@ -112,7 +112,7 @@ describe('the installation that the README describes', () => {
     const before = await certificates();
     // pgcm renews a certificate after two thirds of its lifetime, or if it is missing.
     await hosts.check(host, 'rm /etc/pgcm/tls/postgres.crt');
-    // With a broken psql, the first run cannot reload PostgreSQL. The second run has to do that.
+    // Break psql, so that the first run of pgcm-renew fails to reload PostgreSQL. The second run must retry the reload.
     await hosts.check(host, 'ln -s /bin/false /usr/local/bin/psql && ! systemctl start pgcm-renew');
     await hosts.check(host, 'rm /usr/local/bin/psql && systemctl start pgcm-renew');
     const areNew = async (): Promise<boolean> => (await certificates()).every((one, i) => one !== before[i]);
@@ -201,7 +201,8 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     await hosts.up('pg01', readmeHosts.pg01);
     await hosts.copy(file, 'pg01', '/root/pgcm.deb');
     await hosts.check('pg01', 'apt-get install --yes postgresql', long);
-    // pgcm init normally creates the role "app". Here the role exists already, and must keep its password.
+    // pgcm init normally creates the role "app". Here the role already exists, and pgcm init must not change its
+    // password.
     const create = `create role app login password 'secret'; create table ours (id int); insert into ours values (7)`;
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${create}"`);
     const data = (await hosts.check('pg01', `${asPostgres} psql -XAtqc 'show data_directory'`)).trim();
@@ -213,8 +214,8 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     const init = `pgcm init --existing ${data} ${etcd}`;
     await hosts.check('pg01', 'bash -es', { input: ownEtcd + ownAuthority });
 
-    // The database needs a restart, which pgcm init leaves to the administrator. So pgcm init fails, and prints the
-    // restart command.
+    // PostgreSQL must be restarted before pgcm can take it over, and pgcm init leaves that to the administrator. So
+    // pgcm init fails, and prints the restart command.
     const refused = await hosts.run('pg01', init);
     assert.notEqual(refused.status, 0);
     const [, remedy = ''] = /restarts PostgreSQL: (.+)/.exec(refused.stderr) ?? [];

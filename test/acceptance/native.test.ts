@@ -82,7 +82,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     assert.equal(await cluster.primary(), primary);
   });
 
-  it('does not replace a killed primary in maintenance mode', async () => {
+  it('does not replace a killed primary while maintenance mode is on', async () => {
     const primary = await cluster.primary();
     await cluster.output('client01', 'pgcm', 'maintenance', 'on');
     try {

@@ -54,7 +54,7 @@ before(async () => {
 });
 after(() => cluster.down());
 
-it('pgcm proxy configures and reloads HAProxy, even if HAProxy starts late', async () => {
+it('pgcm proxy configures and reloads HAProxy, even if HAProxy starts after pgcm proxy', async () => {
   const file = '/etc/haproxy/haproxy.cfg';
   await soon(
     async () => (await cluster.run('app01', 'grep', '-q', 'server primary 10.77', file)).status === 0,
@@ -77,7 +77,7 @@ it('a switchover updates HAProxy and does not interrupt read-only clients of PgB
   await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro points to a standby');
   const target = await cluster.sync();
   const reader = await Session.open(cluster.playground, 'app01', 'app_ro');
-  // Use a long timeout, because the machine may be busy, and this test is only about the config files.
+  // Use a long timeout, because the machine may be busy, and this test is not about speed.
   const run = await FailoverRun.start(cluster.playground, 'client01', '--health-check-timeout', '10s');
   const ended = new AbortController();
   const over = run.status().finally(() => ended.abort());
@@ -134,7 +134,7 @@ it('the proxy does not rewrite files or reload services while the cluster is sta
   assert.equal(await stamp(), stable);
   const modified = (text: string): string | undefined => /"ModRevision" : (\d+)/.exec(text)?.[1];
   assert.equal(modified(await revision()), modified(before));
-  // The proxy polls etcd every `etcd-stream-poll-interval`, even if nothing changes.
+  // Ignore `poll.start`: the proxy polls etcd every `etcd-stream-poll-interval`, even if nothing changes.
   const log = await cluster.logSince('app01', 'pgcm-proxy', mark);
   assert.deepEqual(
     log.filter(({ event }) => event !== 'poll.start'),

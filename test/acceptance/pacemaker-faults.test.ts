@@ -114,7 +114,7 @@ describe('failures in a cluster with Pacemaker', () => {
       // supervise caches the node addresses from corosync-cfgtool. Restart supervise, so that it calls the tool again.
       if (program === 'corosync-cfgtool') await cluster.service(primary, 'restart', 'pgcm-supervise');
       const pid = await cluster.pid(primary, 'pgcm-supervise');
-      // The test deletes the route below. Stop supervise on the other nodes, so that only this node can restore it.
+      // Later, the test deletes the route. Stop supervise on the other nodes, so that only this node can restore it.
       const others = cluster.nodes.filter((name) => name !== primary);
       for (const other of others) await cluster.service(other, 'stop', 'pgcm-supervise');
       try {
@@ -123,7 +123,7 @@ describe('failures in a cluster with Pacemaker', () => {
           every: 100,
           what: `supervise has logged ${expected.source}`,
         });
-        // The route is the address of the primary in etcd.
+        // cluster.key() reads the route (the primary's address) from etcd.
         assert.equal(await cluster.key(), cluster.addressOf(primary));
         await cluster.etcdctl('del', '/master');
         await restore();

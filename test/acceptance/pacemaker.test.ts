@@ -35,7 +35,8 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
 
   const call = async <T>(node: string, method: string, ...args: readonly string[]): Promise<Answer<T>> => {
     const script = '/opt/pgcm/dist/test/acceptance/pacemaker-call.js';
-    // A rejoin takes longer than other calls: the adapter waits until Pacemaker shows that the old primary is down.
+    // The long timeout is for `rejoin`, which restarts the old primary as a standby. It first waits until Pacemaker
+    // shows that the old primary is down.
     const argv = ['node', script, method, ...args];
     const { status, stdout, stderr } = await cluster.playground.exec(node, argv, { timeoutMs: 120_000 });
     assert.equal(status, 0, `the call of ${method} failed on ${node}: ${stderr}`);
@@ -97,7 +98,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     assert.deepEqual((await call('pg02', 'leftovers')).value, []);
   });
 
-  it('any node can withdraw a move request by its id, without removing manually created constraints', async () => {
+  it('any node can withdraw a move request by its id; constraints created by an administrator stay', async () => {
     const primary = await cluster.primary();
     const ban = '<rsc_location id="cli-ban-x" rsc="msPostgresql" node="pg09" score="-INFINITY"/>';
     await cluster.output('pg01', 'cibadmin', '--create', '--scope', 'constraints', '--xml-text', ban);
@@ -162,7 +163,8 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
       'rm -f /var/lib/postgresql/tmp/PGSQL.lock',
       `crm_resource --cleanup --resource msPostgresql --node ${old}`,
     ]);
-    // The adapter first waits for Pacemaker to report the old primary as down. An earlier rejoin would have no effect.
+    // The adapter first waits for Pacemaker to report the old primary as down. Until then, these commands would have no
+    // effect.
     const rejoined = await call(old, 'rejoin');
     assert.equal(rejoined.error, undefined);
     await eventually(() => streams(old), { limit: 60_000, every: 100, what: `${old} streams again` });

@@ -53,7 +53,7 @@ describe('Patroni 4 with asynchronous replication', () => {
     await cluster.assertCalm();
   });
 
-  it('does not move the primary to a standby that does not catch up', async () => {
+  it('keeps the old primary if WAL replay is stuck on the target standby', async () => {
     const [old, [target]] = [await cluster.primary(), await standbys()];
     // Freeze the process that replays WAL. pg_wal_replay_pause() is not enough, because Patroni resumes the replay.
     const signalReplay = (name: string): Promise<string> =>

@@ -39,7 +39,7 @@ export class Command {
   }
 }
 
-/** Like `eventually`, but with the description first. @throws if the condition does not become true within timeoutMs */
+/** Waits until `isSo` returns true, and throws after `timeoutMs`. `what` describes the condition in the error. */
 export function until(
   what: string,
   timeoutMs: number,
@@ -49,7 +49,7 @@ export function until(
 }
 
 /**
- * Waits until the command `up` has reached `point`. If `point` starts with a slash, it is a file that `up` creates.
+ * Waits until `playground up` has reached `point`. If `point` starts with a slash, it is a file that `up` creates.
  * Otherwise it is a text that `up` prints.
  */
 export async function reach(command: Command, point: string, timeoutMs: number): Promise<void> {

@@ -9,7 +9,7 @@ import { until } from './playground-command.js';
 
 export const onlyInFullRun = 'it tests the playground';
 
-// These tests check which data survives a power loss. They need only running hosts, and no working cluster.
+// These tests check which data survives a power loss. The hosts must be up, but the cluster need not work.
 
 export const needsMachineAlone = 'it counts the loop devices of all playgrounds';
 

@@ -27,7 +27,10 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true });
 });
 
-/** Waits up to 10 s, because PID 1 of the machine needs time to reap orphans, and the kernel needs time to unmount. */
+/**
+ * Asserts that the playground left nothing behind on the real machine. Retries for up to 10 s, because PID 1 of the
+ * machine needs time to reap orphans, and the kernel needs time to unmount.
+ */
 async function assertUnchanged(before: Machine, when: string): Promise<void> {
   let left: string[] = [];
   await until(`the machine is unchanged ${when}`, 10_000, () => {
@@ -96,8 +99,8 @@ test('`down` aborts an `up` command that is still running', async () => {
 
 test('two playgrounds run at the same time', async (t) => {
   const before = lookAtMachine(ours);
-  // With fencing, Pacemaker could switch off a host in the middle of a test, because the tests cut cables and kill
-  // hosts.
+  // Disable fencing. The tests disconnect and kill hosts, so Pacemaker could otherwise fence a host in the middle of a
+  // test.
   const form = { nodes: 2, apps: 0, until: 'hosts', fencing: 'none' } as const;
   const one = await Playground.up({ name: 'one', ...form });
   const two = await Playground.up({ name: 'two', ...form });
@@ -216,8 +219,7 @@ test('two playgrounds run at the same time', async (t) => {
 });
 
 /**
- * Whether pg02 reaches this host over the network. The check connects to a closed port, so "connection refused" means
- * yes.
+ * Whether pg02 reaches `host` over the network. The check connects to a closed port, so "connection refused" means yes.
  */
 async function reaches(playground: Playground, host: string): Promise<boolean> {
   const target = (await playground.hosts()).find(({ name }) => name === host)?.address ?? '';

@@ -20,7 +20,9 @@ const moving = [
   /^vm\/stat_refresh$/,
 ];
 
-/** @param ours a process belongs to a playground under test if its command line contains one of these strings */
+/**
+ * Takes the snapshot. A process belongs to a playground under test if its command line contains a string from `ours`.
+ */
 export function lookAtMachine(ours: readonly string[]): Machine {
   const others = processesOfOthers(ours);
   return {

@@ -122,8 +122,8 @@ test('if the primary loses its power, another node is promoted only after the fe
   const { primary: lost = '' } = await look(playground, 'pg01');
   await playground.fencing('fail');
   await playground.kill(lost);
-  // Pacemaker must fence the old primary before it promotes another node. Wait until two attempts to fence the old
-  // primary have failed.
+  // Pacemaker must fence the old primary before it promotes another node. The playground now makes fencing fail, so
+  // Pacemaker must not promote any node. Keep checking this until fencing has failed twice.
   await until('the playground has refused two attempts to fence a node', clusterDeadlineMs, async () => {
     assert.deepEqual(await takingWrites(), []);
     return (await playground.status()).fencingRefused >= 2;
@@ -142,12 +142,12 @@ test('if the primary loses its power, another node is promoted only after the fe
 
 async function untilClusterWorks(): Promise<void> {
   let missing: string | undefined;
-  await until('the cluster is complete', clusterDeadlineMs, async () => {
+  await until('the whole cluster is up', clusterDeadlineMs, async () => {
     missing = await missingInCluster(playground);
     return missing === undefined;
   }).catch(() =>
     assert.fail(
-      `the cluster did not become complete; the test was still waiting for ${missing ?? 'an unknown part'}`,
+      `the cluster did not come up fully; the test was still waiting for ${missing ?? 'an unknown part'}`,
     ),
   );
 }

@@ -9,7 +9,7 @@ import { FailoverRun } from './failover-run.js';
 
 export const onlyInFullRun = 'it boots its own cluster, with Debian 13';
 
-/** These tests always use Debian 13, even if the machine and the other tests use another release. */
+/** These tests always use Debian 13, even if the machine and the other tests use another Debian release. */
 describe('a cluster on Debian 13', () => {
   let cluster: Cluster;
   before(async () => {
@@ -37,7 +37,7 @@ describe('a cluster on Debian 13', () => {
     await eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 120_000,
       every: 200,
-      what: `${from} is a standby, and the cluster is complete`,
+      what: `${from} is a standby, and the cluster is healthy`,
     });
     await cluster.assertCalm();
   });

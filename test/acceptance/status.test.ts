@@ -62,7 +62,7 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     assert.match((await pgcm('history')).stdout, new RegExp(`switchover ${last?.id ?? ''}`));
   });
 
-  it('status names a node that does not answer and a proxy that is gone, and exits with status 1', async () => {
+  it('pgcm status reports an unreachable node and a missing proxy, and exits with status 1', async () => {
     await cluster.service('pg03', 'stop', 'pgcm-supervise');
     await cluster.service('app01', 'stop', 'pgcm-proxy');
     const vanished = async (): Promise<boolean> => (await status()).json.vanished.length > 0;
@@ -81,7 +81,7 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     await eventually(async () => (await status()).json.vanished.length === 0, {
       limit: 60_000,
       every: 500,
-      what: 'pgcm status reports no missing proxy any more',
+      what: 'pgcm status no longer reports a missing proxy',
     });
   });
 });

@@ -74,7 +74,7 @@ describe('pgcm failover on a real cluster', () => {
       }
     };
 
-    it('is refused a pause or a migration unless the failover lock is held', async () => {
+    it('can call pause and migrate only while the failover lock is held', async () => {
       assert.equal((await call('pg02', 'pause', { timeout: 5, expiry: 60 }))['code'], 'ABORTED');
       assert.equal((await call('pg02', 'migrate'))['code'], 'ABORTED');
       assert.equal(await runs('pg02'), true);
@@ -238,7 +238,7 @@ describe('pgcm failover on a real cluster', () => {
       assert.deepEqual(
         await cluster.locks(),
         [`/master/${lease}`],
-        'the interrupted command has left its key in the queue for the lock',
+        'the interrupted command must remove its etcd key from the queue for the lock',
       );
       await cluster.etcdctl('lease', 'revoke', lease);
       await assertRolledBack(run, old);

@@ -9,7 +9,7 @@ import { BINARIES } from './binaries.js';
 import { NativeCluster } from './native-cluster.js';
 import { serverFolder, serverIdentity } from './server-process.js';
 
-/** Creates the replication role with the rights from docs/manual.md, and a table for the tests. */
+/** SQL that creates a test table and the replication role. The role gets the privileges listed in docs/manual.md. */
 const ROLES = [
   'CREATE ROLE replicator LOGIN REPLICATION;',
   'GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean) TO replicator;',
@@ -32,7 +32,7 @@ export class AgentCluster {
     this.members = members;
   }
 
-  /** Starts `pgcm supervise` on each node. PostgreSQL is not started, and etcd does not say yet who may be promoted. */
+  /** Starts `pgcm supervise` on each node. PostgreSQL is not started, and etcd has no entitlement record yet. */
   static async start(
     names: readonly string[] = ['pg01', 'pg02'],
     settings: Readonly<Record<string, unknown>> = {},
@@ -64,7 +64,7 @@ export class AgentCluster {
     await this.native.isComplete();
   }
 
-  /** Changes the etcd record of who may be promoted. Increments its version (`counter`), unless `change` sets it. */
+  /** Updates the entitlement record in etcd. Increments its version (`counter`), unless `change` specifies one. */
   async put(change: Partial<Entitlement>): Promise<void> {
     const before = await this.native.record();
     if (before === undefined) throw new Error('there is no record of who may be promoted');

@@ -17,8 +17,8 @@ import { serverIdentity } from './server-process.js';
 export const onlyInFullRun = 'the contract test `agent-promotion` already checks the agent';
 
 /**
- * ocf-tester calls xmllint to check the meta-data. The test environment has only the library libxml2, so this script
- * replaces xmllint.
+ * ocf-tester calls xmllint to check the meta-data. The test environment has libxml2 but no xmllint, so this script
+ * stands in for it.
  */
 const XMLLINT = `#!/usr/bin/python3
 import ctypes, sys
@@ -53,7 +53,7 @@ describe('OCF conformance of the pgcm resource agent', () => {
     for (const { name, longdesc } of parameter) assert.ok(longdesc['#text'].length > 10, name);
   });
 
-  it('meta-data works without PostgreSQL, without pgcm, and for any user', () => {
+  it('the meta-data action works without PostgreSQL, without pgcm, and for any user', () => {
     const agent = join(pg01.folder, 'tools', 'agent');
     copyFileSync(AGENT, agent);
     chmodSync(pg01.folder, 0o755);
@@ -202,7 +202,7 @@ describe('OCF conformance of the pgcm resource agent', () => {
       );
     });
 
-    it('a promotion waits for a frozen pgcm supervise, and then for its restart', async () => {
+    it('the promote action succeeds if pgcm supervise hangs and is then restarted', async () => {
       const socket = join(pg01.folder, 'frozen.sock');
       const listen = async (onConnection: (connection: Socket) => void): Promise<Server> => {
         const server = createServer(onConnection).listen(socket);
@@ -210,8 +210,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
         chmodSync(socket, 0o666);
         return server;
       };
-      // If supervise is down, the agent waits 15 s for it to come back. This fake supervise stays frozen for longer
-      // than that.
+      // If pgcm supervise is down, the agent waits 15 s for it to come back. This fake hangs for 17 s before it goes
+      // down, to check that the hang does not count towards the 15 s.
       const frozen = await listen((connection) => {
         frozen.close();
         void setTimeout(17_000).then(() => connection.destroy());

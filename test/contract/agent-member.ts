@@ -51,7 +51,7 @@ export interface AgentPlace extends Place {
  * Pacemaker would. Stub scripts stand in for the command-line tools of Pacemaker and Corosync.
  */
 export class AgentMember extends NativeMember {
-  /** Parameters of the resource for all later calls of the agent. */
+  /** The resource parameters that are passed to every call of the agent. */
   parameters: Parameters = {};
   readonly #count: number;
 
@@ -104,7 +104,7 @@ export class AgentMember extends NativeMember {
     writeFileSync(join(this.folder, 'tools', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
-  /** The last value that pgcm has set for this Pacemaker node attribute, since `forget()` was called. */
+  /** The last value that pgcm set for this Pacemaker node attribute. Values set before `forget()` are ignored. */
   sent(what: 'score' | 'state' | 'data-status'): string | undefined {
     const name = what === 'score' ? 'master-pgsql' : `pgsql-${what}`;
     const text = readFileSync(join(this.folder, 'calls'), 'utf8');
@@ -119,7 +119,7 @@ export class AgentMember extends NativeMember {
     };
     const options = { limit: 60_000, every: 20, what: `${this.name} sends ${what} ${value}` };
     await eventually(isSent, options).catch((error: unknown) => {
-      throw new Error(`${String(error)}, but ${this.sent(what)}\n${this.lastLines()}`);
+      throw new Error(`${String(error)}; the last value sent was ${this.sent(what)}\n${this.lastLines()}`);
     });
   }
 
@@ -187,7 +187,7 @@ export class AgentMember extends NativeMember {
       },
       { limit: 60_000, every: 50, what: `monitor on ${this.name} exits with status ${status}` },
     ).catch((error: unknown) => {
-      throw new Error(`${String(error)}, but ${JSON.stringify(last)}\n${this.lastLines()}`);
+      throw new Error(`${String(error)}; the last result was ${JSON.stringify(last)}\n${this.lastLines()}`);
     });
     return last ?? assert.fail();
   }
@@ -200,7 +200,7 @@ export class AgentMember extends NativeMember {
       every: 50,
       what: `the answer of ${this.name} to ${sql} is ${expected}`,
     }).catch((error: unknown) => {
-      throw new Error(`${String(error)}, but '${last}'\n${this.lastLines()}`);
+      throw new Error(`${String(error)}; the last answer was '${last}'\n${this.lastLines()}`);
     });
   }
 

@@ -25,7 +25,7 @@ describe('what Pacemaker learns about the members', () => {
   });
   after(() => cluster.remove());
 
-  /** Waits until exactly one standby may be promoted. Pacemaker runs the agent's `monitor` action every few seconds. */
+  /** Repeats the agent's `monitor` action, as Pacemaker would, until exactly one standby may be promoted. */
   const promotable = async (): Promise<AgentMember> => {
     let found: readonly AgentMember[] = [];
     const isThere = async (): Promise<boolean> => {
@@ -96,7 +96,7 @@ describe('what Pacemaker learns about the members', () => {
     await pg03.becomes(OCF.success);
   });
 
-  it('while etcd is down, a promotion fails, and the other members keep their scores', async () => {
+  it('while etcd is down, promoting pg02 fails, and pg01 and pg03 keep their scores', async () => {
     const scores = cluster.members.map((member) => member.sent('score'));
     await cluster.native.etcd.killAll();
     await eventually(async () => (await pg02.run('promote')).status === OCF.generic);
@@ -122,7 +122,7 @@ describe('what Pacemaker learns about the members', () => {
     await promotable();
   });
 
-  it('if the record names another primary, PostgreSQL stops, and Pacemaker decides what happens next', async () => {
+  it('the primary stops if the record names another primary, and Pacemaker can restart it as a standby', async () => {
     await cluster.put({ primary: 'pg02', timeline: 3, highest: 3, entitled: new Map([['pg02', 1n]]) });
     await pg01.becomes(OCF.notRunning);
     await pg01.sends('score', '-INFINITY');

@@ -48,7 +48,7 @@ describe('how Pacemaker replaces a primary', () => {
     await writer.lostNothing(pg02);
   });
 
-  it('after kill -9 of PostgreSQL, the other member gets the higher score at once', async () => {
+  it('after kill -9 of the primary, the standby gets the higher score at once', async () => {
     pg02.killPostmaster();
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');

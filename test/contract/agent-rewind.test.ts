@@ -27,7 +27,8 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
 
   /** Makes pg02 the primary. Afterwards, pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
-    // Stop `pgcm supervise` on pg01 first. Otherwise it would remove pg02 from the members that may be promoted.
+    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise it would take pg02 off the list of members that
+    // may be promoted.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);

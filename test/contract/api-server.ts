@@ -12,7 +12,7 @@ export interface Served {
   stop(): Promise<void>;
 }
 
-/** Starts the API server of a node. Fails if the server cannot listen. */
+/** Starts a gRPC server for the failover API of a node. Fails if the server cannot listen. */
 export async function serve(
   node: Partial<NodeService>,
   bindAddress: string,

@@ -108,8 +108,8 @@ describe('the program that inserts rows for the benchmark', () => {
       await admin.query('select pg_reload_conf()');
     };
     /**
-     * Cancels every backend that is waiting for a standby. Its commit then succeeds with a warning. A statement_timeout
-     * would not end such a wait.
+     * Calls pg_cancel_backend() for all backends that are waiting for a synchronous standby. Their commits then succeed
+     * with a warning. A statement_timeout would not end such a wait.
      */
     const cancelled = (): Promise<unknown> =>
       admin.query("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'");
@@ -195,7 +195,7 @@ describe('the program that inserts rows for the benchmark', () => {
     assert.match(load.failures[0]?.message ?? '', /relation "load" does not exist/);
   });
 
-  it('gives up on a slow statement. If it commits anyway, lostAndDoubt() reports it as in doubt', async () => {
+  it('stops waiting for a slow insert. If the insert commits anyway, lostAndDoubt() reports the row as in doubt', async () => {
     await admin.query('begin; lock table load in exclusive mode');
     await eventually(() => load.failures.filter(({ during }) => during === 'statement').length >= 3);
     await admin.query('commit');

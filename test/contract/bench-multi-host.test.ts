@@ -26,7 +26,7 @@ class Load extends BenchProgram<LoadRecord> {
 /** Nothing listens on this address. */
 const deadHost = '127.0.0.9';
 
-describe('the benchmark load generator with multi-host clients', () => {
+describe('the benchmark load generator, when each client has a list of hosts', () => {
   let server: PostgresServer;
   let admin: Client;
   let load: Load | undefined;

@@ -58,7 +58,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       );
     });
 
-    it('`hold` makes new statements wait immediately, even if a transaction is open', async () => {
+    it('`hold` blocks new statements, and returns without waiting for open transactions', async () => {
       const transaction = await bench.openTransaction();
       await bouncer.hold(['app'], soon());
       const isPaused = async (): Promise<boolean> =>
@@ -77,7 +77,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'was-not-paused');
     });
 
-    it('accepts a second pause, and `resume` says whether anything was paused', async () => {
+    it('can be paused twice in a row, and `resume` says whether anything was paused', async () => {
       await bouncer.pause('all', soon());
       await bouncer.pause('all', soon());
       assert.equal(await bouncer.resume(soon()), 'resumed');
@@ -106,7 +106,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'resumed');
     });
 
-    it('undoes the pause of a single database if the caller gives up', async () => {
+    it('undoes the pause of a single database if the call is aborted', async () => {
       const transaction = await bench.openTransaction();
       await assert.rejects(bouncer.pause(['app'], AbortSignal.timeout(100)), (error) =>
         hasCode(error, 'aborted'),
@@ -127,7 +127,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'resumed');
     });
 
-    it('undoes the pause of all databases if the caller gives up', async () => {
+    it('undoes the pause of all databases if the call is aborted', async () => {
       const transaction = await bench.openTransaction();
       await assert.rejects(bouncer.pause('all', AbortSignal.timeout(100)), (error) =>
         hasCode(error, 'aborted'),
@@ -157,7 +157,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       );
     });
 
-    it('a command to a frozen Bouncer ends when its signal aborts', async () => {
+    it('a command sent to a frozen PgBouncer can be aborted', async () => {
       bench.freeze();
       await assert.rejects(bouncer.databases(AbortSignal.timeout(50)), (error) => hasCode(error, 'aborted'));
       bench.thaw();

@@ -19,7 +19,10 @@ export interface Certificates {
   readonly serverKey: string;
   readonly clientCert: string;
   readonly clientKey: string;
-  /** Signs a certificate with this common name and these extensions. Overwrites files of the same name. */
+  /**
+   * Issues a certificate with this common name and these X.509 extensions. A second call with the same name overwrites
+   * the files.
+   */
   sign(name: string, extensions: string): Promise<CertificateFiles>;
   remove(): Promise<void>;
 }

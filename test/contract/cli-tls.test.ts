@@ -49,7 +49,7 @@ class Pgcm {
   }
 }
 
-describe('the options for TLS and api-insecure', () => {
+describe('the TLS options and --api-insecure', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-cli-tls-'));
   const running: Pgcm[] = [];
   let ours: Certificates;
@@ -131,7 +131,8 @@ describe('the options for TLS and api-insecure', () => {
     );
     await supervise.says(/"server.listen"/);
     const port = /"port":(\d+)/.exec(supervise.log)?.[1] ?? '';
-    // When other tests keep the CPUs busy, `pgcm supervise` can miss the default timeout of 2 s.
+    // When other tests keep the CPUs busy, `pgcm supervise` can take longer than the default 2 s to answer the health
+    // check.
     const patient = ['--health-check-timeout', '10s'];
     const failover = (...flags: string[]): Pgcm =>
       start('failover', ...etcdFlags, ...flags, ...patient, '--failover-api-endpoints', `127.0.0.1:${port}`);
@@ -164,7 +165,11 @@ describe('the options for TLS and api-insecure', () => {
       ['migrate', {}],
     ] as const) {
       const { code, details } = await call(rpc, request);
-      assert.equal(code, grpc.status.ABORTED, `${rpc} must be refused without the lock: ${details}`);
+      assert.equal(
+        code,
+        grpc.status.ABORTED,
+        `${rpc} must be refused while nobody holds the failover lock: ${details}`,
+      );
     }
     // Take the failover lock as pgsql-cluster-manager (the predecessor of pgcm) does: with an empty value.
     await etcd.etcdctl(['put', '/master/694d8d3a5f2c1a07', '']);
@@ -182,7 +187,7 @@ describe('the options for TLS and api-insecure', () => {
   });
 });
 
-/** The gRPC service of pgsql-cluster-manager, without the additions of pgcm. */
+/** The gRPC service of pgsql-cluster-manager, without the calls and fields that pgcm added. */
 const ORIGINAL = `
   syntax = "proto3";
   package failover;

@@ -21,10 +21,11 @@ const first = '3e0ab1de-7d4c-4e4f-8e0b-00000000000a';
 const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 
 /**
- * Tests that every implementation of ClusterManager must pass. The cluster must be healthy. A view is what the cluster
- * manager reports: the primary, the state and address of each member, and whether there is a quorum. `hint()` tells the
- * cluster manager which change pgcm expects next.
- * @param requests whether a switchover request persists until it is withdrawn, or expires within seconds
+ * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy. A view is what
+ * the cluster manager reports: the primary, the state and address of each member, and whether there is a quorum.
+ * `hint()` tells the cluster manager which change pgcm expects next.
+ * @param requests 'withdrawn' if a switchover request persists until it is withdrawn, 'short-lived' if it expires
+ * within seconds
  */
 export function clusterManagerContract(
   cluster: () => Promise<ManagedCluster>,

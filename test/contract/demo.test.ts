@@ -52,7 +52,7 @@ function remains(): readonly string[] {
 }
 
 describe('npm run demo', () => {
-  it('moves and kills the primary without losing a row. The commands that --keep prints work, and `stop` removes everything', async () => {
+  it('moves and kills the primary without losing a row. With --keep, the suggested commands work, and `stop` removes everything', async () => {
     const demo = new Demo('--keep');
     assert.equal(await demo.status(), 0, demo.output);
     const figures = [...demo.output.matchAll(/errors: (\d+), lost rows: (\d+), longest wait .*: (\d+) ms/g)];

@@ -18,9 +18,9 @@ export const onlyInFullRun =
   'it checks a rare case: a standby keeps reconnecting, and each connection lasts only a few milliseconds';
 
 /**
- * Only pg03 received the last WAL of the old primary. Then pg02 was promoted without this WAL. Now pg03 keeps
- * reconnecting to pg02, and each connection lasts only a few milliseconds. PostgreSQL shows pg03 as "streaming". But
- * pg03 reports that it has more WAL than pg02 has sent.
+ * The old primary's last WAL records reached the standby pg03, but not the standby pg02. Then pg02 was promoted. Now
+ * pg03 keeps reconnecting to pg02, and each connection lasts only a few milliseconds. PostgreSQL shows pg03 as
+ * "streaming". But pg03 reports that it has more WAL than pg02 has sent.
  */
 describe('a standby with WAL that the new primary lacks', () => {
   let servers: EtcdServers;
@@ -73,7 +73,7 @@ describe('a standby with WAL that the new primary lacks', () => {
   });
 
   /**
-   * Waits until the diverged standby has tried to follow the primary another `count` times. Each attempt fails. The
+   * Waits until the diverged standby has made `count` more attempts to stream from the primary. Each attempt fails. The
    * callback `meanwhile` runs repeatedly during the wait.
    */
   const attempts = async (count: number, meanwhile: () => Promise<void>): Promise<void> => {

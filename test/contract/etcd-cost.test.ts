@@ -8,7 +8,7 @@ import { BenchProgram } from './bench-program.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-export const onlyInFullRun = 'this test measures for 15 s';
+export const onlyInFullRun = 'its measurement takes 15 s';
 
 const proxies = 5;
 /** Long enough for each proxy to renew its etcd lease several times, and to check its PgBouncer (every 10 s). */

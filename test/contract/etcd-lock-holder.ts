@@ -1,6 +1,6 @@
 /**
- * Takes the failover lock, and then prints `held`. For each line of input, it immediately prints whether it has lost
- * the lock. Tests kill and freeze this program.
+ * A helper program that tests kill or freeze. It takes the failover lock in etcd, and then prints `held`. For each line
+ * on stdin, it immediately prints whether it still holds the lock.
  *
  * Usage: node etcd-lock-holder.js ENDPOINT TTL_MS
  */

@@ -70,7 +70,7 @@ describe('how other processes see the failover lock in etcd', () => {
     await held.release(forever);
   });
 
-  it('removeDead() removes a lock that has no lease, and returns "gone" if the lease is revoked', async () => {
+  it('removeDead() removes a lock without a lease, and returns "gone" for one that vanishes meanwhile', async () => {
     const etcd = connect(servers);
     const view = new EtcdLockView(etcd, '/master');
     await etcd.put('/master/abc', 'somebody', forever);
@@ -87,7 +87,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.equal(await removing, 'gone');
   });
 
-  it('removeDead() keeps the lock if it times out while watching the lease for a renewal', async () => {
+  it('if removeDead() times out while watching for a lease renewal, it leaves the lock in place', async () => {
     const etcd = connect(servers);
     const { id } = await etcd.grantLease(60, forever);
     await etcd.put('/master/abc', '', forever, id);

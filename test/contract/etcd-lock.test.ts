@@ -52,8 +52,8 @@ describe('the failover lock', () => {
   }
 
   /**
-   * Simulates pgsql-cluster-manager, the predecessor of pgcm, by running `etcdctl lock`. Both programs use the mutex of
-   * etcd's Go client.
+   * Simulates pgsql-cluster-manager, the predecessor of pgcm, by running `etcdctl lock`. Like pgsql-cluster-manager,
+   * etcdctl uses the mutex of etcd's Go client.
    */
   function original(key = '/master'): Program {
     const program = new Program('etcdctl', [
@@ -193,13 +193,13 @@ describe('the failover lock', () => {
     await held.release(forever);
   });
 
-  it('a frozen holder notices that it has lost the lock as soon as it resumes', async () => {
+  it('as soon as a frozen holder resumes, it notices that it has lost the lock', async () => {
     const relay = await Relay.to(servers.member(0).url);
     const theirs = child(SHORT, relay.url);
     await theirs.prints(/^held$/m);
     theirs.write('?\n');
     await theirs.prints(/^kept$/m);
-    // The holder gets no answers from etcd. So it has to use its own clock.
+    // The holder gets no answers from etcd, so only its own clock can tell it that the lease has expired.
     relay.hold();
     theirs.signal('SIGSTOP');
     const ours = await lockOf().acquire(holder, forever);
@@ -219,7 +219,7 @@ describe('the failover lock', () => {
   it('if etcd is down, the holder treats the lock as lost before the lease can expire', async () => {
     const held = await lockOf({ ttl: SHORT }).acquire(holder, forever);
     await servers.killAll();
-    // etcd renewed the lease before it was killed, so the lease is over after this delay at the latest.
+    // The lease cannot be renewed while etcd is down, so it runs out within one TTL.
     await delay(SHORT);
     assert.equal(held.lost.aborted, true);
     const reason: unknown = held.lost.reason;

@@ -16,12 +16,12 @@ import { EtcdServers, type EtcdMember } from './etcd-server.js';
 import { closeClients, connect, Follow, forever, routesOf } from './etcd-support.js';
 import { Relay } from './relay.js';
 
-export const onlyInFullRun = 'some tests wait until calls to frozen etcd members time out';
+export const onlyInFullRun = 'some tests wait for a timeout, because etcd members are frozen';
 
 const addresses = [1, 2, 3, 4, 5, 6].map((n) => parseAddress(`10.77.0.${n}`));
 const [a, b, c] = addresses as [(typeof addresses)[0], (typeof addresses)[0], (typeof addresses)[0]];
 
-/** The route is the address of the primary, as published in etcd. */
+/** In these tests, a "member" is an etcd server. The "route" is the address of the primary, as published in etcd. */
 describe('the etcd client when members fail', () => {
   let servers: EtcdServers;
   before(async () => (servers = await EtcdServers.start({ members: 3 })));
@@ -73,8 +73,8 @@ describe('the etcd client when members fail', () => {
     it(`a write succeeds even if the client has not noticed yet that its current member is ${what}`, async () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
-      // Before a write, the client checks that the member is alive, unless it has just answered. Sleep so that this
-      // check is not skipped.
+      // Before a write, the client checks that the member is alive, unless the member has just answered. Sleep so that
+      // this check is not skipped.
       await new Promise((resolve) => setTimeout(resolve, 600));
       await hurt(preferred());
       try {
@@ -93,7 +93,8 @@ describe('the etcd client when members fail', () => {
       const other = connect({ endpoints: servers.endpoints.slice(1) });
       await hurt(preferred());
       try {
-        // The next poll comes only after a minute. The client gets this route sooner only if it uses another member.
+        // The next poll comes only after a minute. So the new route arrives in time only if the client notices the
+        // failure and switches to another member.
         await other.put('/master', a, forever);
         await eventually(() => follow.address === a);
         // The client reads the route before it starts a new watch. So address `a` may have come from that read. Write
@@ -122,13 +123,13 @@ describe('the etcd client when members fail', () => {
       await other.put('/master', b, forever);
       await etcd.get('/another', forever);
       await eventually(() => follow.address === b);
-      // Without the `get()` above, the client would need up to 3.5 s: the watch sends a request every 2 s, and waits
-      // 1.5 s for the answer.
+      // Without the `get()` above, the client would need up to 3.5 s to notice the frozen member: the watch sends a
+      // request every 2 s, and waits 1.5 s for the answer.
       const took = performance.now() - start;
       assert.ok(took < 3_000, `the client received the new route only after ${took} ms`);
       assert.match(
         String(log.of(events.watchEnd)[0]?.['error']),
-        /this member answers too slowly, so pgcm now uses/,
+        /this etcd member answers too slowly, so pgcm now uses/,
       );
     } finally {
       preferred().thaw();
@@ -191,7 +192,7 @@ describe('the etcd client when members fail', () => {
     await follow.stop();
   });
 
-  it('continues after the leader is killed', async () => {
+  it('reads, writes and watches still work after the etcd leader is killed', async () => {
     const etcd = connect(servers);
     const routes = routesOf(etcd);
     const follow = new Follow(routes);
@@ -227,7 +228,7 @@ describe('the etcd client when members fail', () => {
     // One second should be enough. This test allows two seconds, because the machine may be busy. For comparison, the
     // built-in watcher of the npm package etcd3 needs 11 s.
     assert.ok(took < 2_000, `the client received the new route only ${took} ms after the write`);
-    // The client tries twice a second, but does not log each failure.
+    // During the outage, the client retries twice a second, but does not log each failure.
     assert.ok(log.of(events.pollError).length <= 4, JSON.stringify(log.of(events.pollError)));
     await follow.stop();
   });

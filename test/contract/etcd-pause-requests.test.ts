@@ -123,8 +123,8 @@ describe('pause requests in etcd', () => {
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);
     const first = await requests.write(pause, held, forever);
-    // The response to this write is lost, so the client retries. But the client must notice that etcd already has this
-    // request.
+    // The response to this write is lost, so the client retries. The retry must find that etcd has already stored the
+    // pause request, and must not write it again.
     relay.swallowAnswersAfter('"release"');
     const second = await requests.write({ ...pause, phase: 'release', release: first }, held, forever);
     assert.equal(second, first + 1n);

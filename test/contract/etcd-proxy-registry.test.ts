@@ -126,7 +126,7 @@ describe('proxies that register in etcd', () => {
     );
   });
 
-  it('write their latest state when etcd is back', async () => {
+  it('write their latest state after an etcd outage', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     const registration = register(etcd, { log });
@@ -140,7 +140,7 @@ describe('proxies that register in etcd', () => {
     await eventually(async () => (await registryOf(etcd).list(forever)).proxies[0]?.error === 'second');
   });
 
-  it('register as soon as etcd is up', async () => {
+  it('keep trying to register if etcd is down when they start', async () => {
     await servers.killAll();
     const etcd = connect(servers, { timeout: 500 });
     const log = new FakeLog();

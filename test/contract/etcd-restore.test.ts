@@ -142,7 +142,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     (await etcd.watch({ range, from: revision + 1n }, ignore, forever)).close();
   });
 
-  it('a proxy that is missing from the backup reappears among both the running and the known proxies', async () => {
+  it('a proxy that is missing from the backup registers itself again', async () => {
     await servers.etcdctl(['put', '/other', 'x']);
     const backup = await servers.save();
     await write(5);
@@ -222,8 +222,8 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await servers.etcdctl(['put', keys.entitlement, 'new']);
     await eventually(() => (readings.at(-1)?.revision ?? 0n) > (old?.revision ?? 0n));
     await servers.restore(backup);
-    // Readers ignore a record if they have already seen a higher revision. To reset them, the store must report the
-    // record as missing before it delivers the restored one.
+    // Readers ignore a record if they have already seen a higher revision. To make them forget that revision, the store
+    // must report the record as missing before it delivers the restored one.
     await eventually(
       () => readings.at(-2)?.kind === 'missing' && readings.at(-1)?.revision === old?.revision,
     );

@@ -110,7 +110,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await new EtcdHistoryStore(etcd).since(undefined, forever);
   });
 
-  it('proxy can watch the route, register, and deregister on exit', async () => {
+  it('proxy can watch the route, register itself, and deregister on exit', async () => {
     const root = as('root');
     await topologiesOf(root).publish(topologyOf(), { address: first, expected: 0n }, forever);
     const [template, ini] = [join(folder, 'template'), join(folder, 'pgbouncer.ini')];

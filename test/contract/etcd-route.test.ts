@@ -42,7 +42,7 @@ describe('the route in etcd', () => {
     assert.equal(await servers.etcdctl(['get', '/master', '--print-value-only']), '10.77.0.12\n');
   });
 
-  it('is stored under a key that begins with the namespace', async () => {
+  it('is stored under a key that begins with the configured etcd namespace', async () => {
     const etcd = connect(servers, { namespace: '/site-a' });
     const follow = new Follow(routesOf(etcd));
     await routesOf(etcd).publish(first, 0n, forever);

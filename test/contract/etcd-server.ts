@@ -146,7 +146,8 @@ export class EtcdServers {
   }
 
   /**
-   * Restores a backup, the way an administrator would. Works only with a single member. This member keeps its address.
+   * Restores a backup, the way an administrator would. Works only with a single etcd member, whose address stays the
+   * same.
    */
   async restore(file: string): Promise<void> {
     const member = this.member(0);

@@ -30,7 +30,7 @@ class Followed {
   }
 }
 
-describe('the watches of one client', () => {
+describe('the watches of one etcd client', () => {
   let servers: EtcdServers;
   before(async () => (servers = await EtcdServers.start()));
   after(() => servers.stop());
@@ -102,7 +102,7 @@ describe('the watches of one client', () => {
     await again.stop();
   });
 
-  it('all resume after a restart of etcd breaks the stream', async () => {
+  it('all resume after etcd has restarted', async () => {
     const etcd = connect(servers);
     const follows = ['/e', '/f'].map((key) => new Followed(etcd, key));
     await have(1, 2);

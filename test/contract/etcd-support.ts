@@ -4,12 +4,12 @@ import type { RouteReading, RouteStore } from '../../src/domain/stores.js';
 import { FakeLog } from '../fakes/log.js';
 import type { EtcdServers } from './etcd-server.js';
 
-/** A signal that never aborts. Each call still has its own timeout. */
+/** A signal that never aborts. Each etcd request still has its own timeout. */
 export const forever = new AbortController().signal;
 
 const opened: Etcd[] = [];
 
-/** Closes all clients, even the clients of a failed test. Call this in `afterEach`. */
+/** Closes all etcd clients that connect() has opened, even if the test failed. Call this in `afterEach`. */
 export function closeClients(): void {
   for (const etcd of opened.splice(0)) etcd.close();
 }
@@ -39,7 +39,7 @@ export function routesOf(etcd: Etcd, log = new FakeLog(), pollInterval = 60_000)
   return new EtcdRouteStore(etcd, { key: '/master', pollInterval, getTimeout: 5_000 }, log);
 }
 
-/** Follows the route (the address of the primary in etcd) in the background, and collects what was reported. */
+/** Watches the route (the etcd key with the primary's address) in the background, and collects every reading. */
 export class Follow {
   readonly readings: RouteReading[] = [];
   readonly #stop = new AbortController();

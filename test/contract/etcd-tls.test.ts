@@ -17,7 +17,7 @@ const second = parseAddress('10.77.0.12');
 const holder: LockHolder = { id: 'S1', host: 'pg01', pid: 42, since: '2025-01-01T00:00:00Z' };
 const root = 'root:secret';
 
-/** The route is the address of the primary, as published in etcd. */
+/** These tests read and write the "route": the etcd key that holds the address of the primary. */
 describe('etcd with TLS, client certificates, users and passwords', () => {
   let servers: EtcdServers;
   let certificates: Certificates;
@@ -37,7 +37,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     await servers.etcdctl(['role', 'grant-permission', 'pgcm', '--prefix=true', 'readwrite', '/master']);
     await servers.etcdctl(['user', 'grant-role', 'pgcm', 'pgcm']);
     await servers.etcdctl(['auth', 'enable']);
-    // Now etcd requires a login. The client is already connected, and must log in by itself.
+    // Now etcd requires a login. The client that is already connected must log in automatically.
     await early.put('/master', first, forever);
   });
   after(async () => {
@@ -69,7 +69,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     assert.ok((await routesOf(connect({ endpoints }, secure)).read(forever)).kind === 'route');
   });
 
-  it('a client uses its new certificate for the next connection', async () => {
+  it('after its certificate is replaced, a client uses the new one for its next connection', async () => {
     const strangers = await makeCertificates();
     const { ca } = await clientTls(certificates);
     const tls = { ...(await clientTls(strangers)), ca };
@@ -168,7 +168,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     });
   }
 
-  it('the error explains the problem: missing rights', async () => {
+  it('the error explains the problem: missing permissions', async () => {
     const etcd = connect(servers, { ...secure, namespace: '/elsewhere' });
     await assert.rejects(routesOf(etcd).read(forever), /get \/master: .*permission denied/);
     await assert.rejects(routesOf(etcd).publish(first, 0n, forever), (error) =>

@@ -120,7 +120,7 @@ describe('access to the failover API', () => {
       assert.equal(node.calls.length, calls);
     });
 
-    it('if api-operators is *, any certificate signed by the CA is enough, but other callers are rejected', async () => {
+    it('if api-operators is *, any name is allowed, but callers still need a certificate signed by the CA', async () => {
       const served = await startTls(['*'], []);
       await (await signed(served, 'anybody')).unmigrate(undefined, 5_000, never);
       const { clientCert: cert, clientKey: key } = strangers;

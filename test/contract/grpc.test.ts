@@ -279,7 +279,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('reconnects soon after the server is back', async () => {
+  it('the client reconnects soon after the server is back', async () => {
     const stopped = await serve(node, '127.0.0.1:0');
     const api = nodeApi(stopped.endpoint);
     await api.probe(0, 2_000, never);
@@ -311,7 +311,7 @@ describe('the failover API', () => {
     other.close();
   });
 
-  it('warns about plaintext only if it listens on more than the loopback address', async () => {
+  it('the server warns about missing TLS, unless it listens only on the loopback address', async () => {
     assert.equal(served.log.of(events.serverInsecure).length, 0);
     const open = await serve(node, ':0');
     assert.equal(open.log.of(events.serverInsecure).length, 1);

@@ -20,8 +20,8 @@ import { freePort } from './server-process.js';
 
 const [FIRST, SECOND, THIRD] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'] as const;
 
-/** An output is a config file that `pgcm proxy` writes from a template, for a program other than PgBouncer. */
-describe('an output for a real HAProxy', () => {
+/** `pgcm proxy` can also write config files for programs other than PgBouncer. Such a file is called an output. */
+describe('a generated config file for a real HAProxy', () => {
   let postgres: PostgresServer;
   let haproxy: HaproxyServer;
   let ports: { readonly primary: number; readonly replicas: number };

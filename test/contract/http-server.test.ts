@@ -96,7 +96,7 @@ describe('the HTTP server of a daemon', () => {
     }
   });
 
-  it('refuses unknown paths, methods other than GET and HEAD, and requests with a body', async () => {
+  it('refuses unknown paths, requests with a body, and methods other than GET and HEAD', async () => {
     const unknown = await ask('/nothing');
     assert.deepEqual(
       [unknown.status, unknown.body],
@@ -130,7 +130,7 @@ describe('the HTTP server of a daemon', () => {
     );
   });
 
-  it('keeps connections open for further requests, because load balancers need this', async () => {
+  it('supports HTTP keep-alive, which load balancers need', async () => {
     const socket = connect(port, '127.0.0.1');
     sockets.push(socket);
     let answer = '';

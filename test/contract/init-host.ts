@@ -7,7 +7,8 @@ import { fileURLToPath } from 'node:url';
 const init = fileURLToPath(new URL('../../../docker/init.py', import.meta.url));
 
 /**
- * A Python program that fake services call. It sends its arguments as sd_notify messages. There are two special
+ * A Python program for the fake services in the tests. It sends its arguments as sd_notify messages. There are two
+ * special
  * arguments:
  * - `beat` sends READY=1, and then WATCHDOG=1 again and again.
  * - `barrier` sends BARRIER=1, and waits until the receiver has handled this message.
@@ -78,7 +79,7 @@ export class InitHost {
     return existsSync(this.file(name)) ? readFileSync(this.file(name), 'utf8').trim() : '';
   }
 
-  /** Lines of a file that fake services write to. */
+  /** Returns the lines that the fake services have written to a file. */
   lines(name: string): string[] {
     return this.read(name).split('\n').filter(Boolean);
   }
@@ -118,7 +119,7 @@ export class InitHost {
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** The pid of init outside the namespaces. It is the only child of unshare. */
+  /** The pid of init outside the namespaces. The init process is the only child of `unshare`. */
   #init(): number {
     const pid = this.#unshare?.pid;
     if (pid === undefined) throw new Error('docker/init.py has not been started');

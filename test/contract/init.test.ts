@@ -53,7 +53,7 @@ describe('docker/init.py as PID 1', () => {
     await stays(() => host.lines('starts').length === 1, 500);
   });
 
-  it('kills and restarts a frozen service, but not a service that sends its watchdog messages', async () => {
+  it('kills and restarts a frozen service, but not one that keeps sending watchdog messages', async () => {
     const frozen = 'echo x >> FOLDER/starts; SAY READY=1 WATCHDOG=1; kill -STOP $$';
     host.start(
       service('frozen', frozen, 'notify = true\nwatchdog = 0.5\nrestart-delay = 0.05') +
@@ -102,8 +102,8 @@ describe('docker/init.py as PID 1', () => {
   });
 
   it('when a service exits, kills its process group and the programs in `companions`, but nothing else', async () => {
-    // Three processes outlive the service: one in its process group, one in its own session like a daemon, and one
-    // whose program is listed in `companions`.
+    // The service leaves three processes behind when it exits: one in its process group, one in its own session like a
+    // daemon, and one whose program is listed in `companions`.
     const script = `
       cp /bin/sleep FOLDER/companion
       sleep 1111 &
@@ -125,7 +125,7 @@ describe('docker/init.py as PID 1', () => {
     await eventually(() => !/Z/.test(host.inside('ps', '-eo', 'stat=')));
   });
 
-  it('on SIGTERM, stops all services in reverse order, kills services that do not stop, and exits', async () => {
+  it('on SIGTERM, stops the services in reverse start order, kills those that do not stop in time, and exits', async () => {
     const polite = (name: string): string =>
       `trap 'echo ${name} >> FOLDER/stops; exit 0' TERM; echo ${name} >> FOLDER/starts; while :; do sleep 0.05; done`;
     const deaf = `trap '' TERM; echo deaf >> FOLDER/starts; while :; do sleep 0.05; done`;
@@ -180,7 +180,7 @@ describe('docker/init.py as PID 1', () => {
     assert.match(host.ctl('status').text, /^a ready/);
   });
 
-  it('refuses a service with an unknown key', async () => {
+  it('rejects a service definition with an unknown TOML key', async () => {
     host.start(service('a', 'true', 'restart_delay = 1'));
     assert.equal(await host.ended, 1);
     assert.match(host.output, /\[a\] restart_delay: unknown key or wrong type/);

@@ -131,7 +131,7 @@ describe('the join service, with a real etcd', () => {
     );
   });
 
-  it('an application host has read-only access to the primary address, and can renew its certificate', async () => {
+  it('an application host has read-only access to the route in etcd, and can renew its certificate', async () => {
     const token = await newToken('app');
     await refused(joinAs('app1', token, database), /only for application hosts/);
     const ca = await findAuthority(host, token, forever);

@@ -22,7 +22,8 @@ export interface LockSetup {
 }
 
 /**
- * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` returns a free lock.
+ * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` must return a setup in which nobody
+ * holds the lock.
  *
  * The lock allows only one switchover at a time. To prove that it holds the lock, a switchover sends a mandate with
  * each request: the switchover id and the etcd revision of the lock. The switchovers of pgsql-cluster-manager are
@@ -82,7 +83,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await end();
   });
 
-  it('removes only the lock of a dead holder', async () => {
+  it('removes a stale lock, but not a lock that another holder has taken since', async () => {
     const { lock, view, dead } = await make();
     await dead(holder);
     const found = await view.owner(forever);

@@ -90,7 +90,7 @@ export class NativeCluster {
     return found ?? assert.fail();
   }
 
-  /** Waits until one member is the primary, all others stream from it, and at least one of them may be promoted. */
+  /** Waits until one member is the primary, all others stream from it, and at least one standby may be promoted. */
   async isComplete(): Promise<void> {
     await this.#waits('one member is the primary, and the others stream', async () => {
       // A query may fail, because pgcm restarts PostgreSQL after a failed promotion.
@@ -99,7 +99,7 @@ export class NativeCluster {
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
       // Wait until every member has written its status report to etcd. Before that, a newly started pgcm does not know
-      // the other members, and may promote the old primary again.
+      // the other members, and might promote the old primary again.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());
@@ -167,7 +167,8 @@ function isTold({ event, level }: LogLine): boolean {
 }
 
 /**
- * Asks whether a member accepts writes. On a new primary, synchronous_standby_names names a nonexistent standby,
- * `pgcm_barrier`, so all commits block. pgcm removes the name once it has recorded the promotion in etcd.
+ * A query that tells whether a member accepts writes. Right after a promotion, all commits block, because
+ * `synchronous_standby_names` lists a nonexistent standby, `pgcm_barrier`. pgcm removes this entry once it has recorded
+ * the promotion in etcd.
  */
 const WRITES = `SELECT NOT pg_is_in_recovery() AND current_setting('synchronous_standby_names') NOT LIKE '%pgcm_barrier%'`;

@@ -24,9 +24,9 @@ execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=300m,mode=1777', 'tmpfs', smal
 becomeServerUser();
 
 /**
- * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and the fix.
- * It must leave the data directory unchanged until the mistake is corrected. Clock skew cannot be tested here, because
- * all members share one machine: see test/unit/native-observer.test.ts.
+ * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and how to
+ * fix it. It must leave the data directory unchanged until the mistake is corrected. Clock skew cannot be tested here,
+ * because all members share one machine: see test/unit/native-observer.test.ts.
  */
 describe('mistakes and accidents on a native cluster', () => {
   let cluster: NativeCluster;
@@ -39,8 +39,8 @@ describe('mistakes and accidents on a native cluster', () => {
   after(() => cluster.remove());
 
   /**
-   * Starts `pgcm supervise`, and waits until both its log and its status report in etcd match `pattern`. Then checks
-   * that the data directory has not changed.
+   * Starts `pgcm supervise`, and waits until `pattern` appears both in its log and in the status that it publishes in
+   * etcd. Then checks that the data directory has not changed.
    */
   async function complains(member: NativeMember, pattern: RegExp): Promise<void> {
     const [before, since] = [filesIn(member.data), member.log.length];

@@ -57,7 +57,7 @@ export class NativeMember {
   constructor({ name, address, etcd, settings = {} }: Place) {
     this.name = name;
     this.address = address;
-    // The folder is in memory, because pgcm calls fsync on all data files. On a real disk, this takes seconds.
+    // Use a tmpfs for speed: pgcm calls fsync on all data files, which takes seconds on a real disk.
     this.#folder = serverFolder(name, '/dev/shm');
     const { path } = this.#folder;
     this.configFile = join(path, 'config.toml');
@@ -98,7 +98,7 @@ export class NativeMember {
       if (name !== 'postgres') symlinkSync(join(BINARIES, name), join(folder, name));
     }
     const text = `#!/bin/sh
-# In single-user mode, the first argument is --single, and PostgreSQL listens on no address.
+# Set the address only for a normal start (first argument -D). Single-user mode (--single) needs none.
 [ "$1" != -D ] || set -- "$@" -c listen_addresses=${this.address}
 exec ${BINARIES}/postgres "$@"
 `;
@@ -131,7 +131,7 @@ exec ${BINARIES}/postgres "$@"
     writeFileSync(this.configFile, `${lines.join('\n')}\n`);
   }
 
-  /** Adds a line to the configuration file. */
+  /** Adds a line to pgcm's configuration file. */
   configure(line: string): void {
     appendFileSync(this.configFile, `${line}\n`);
   }
@@ -211,7 +211,7 @@ exec ${BINARIES}/postgres "$@"
     return findProcesses(this.data);
   }
 
-  /** Freezes all processes of this host. @returns a function that lets them continue */
+  /** Freezes this member's pgcm and PostgreSQL. @returns a function that lets them continue */
   async freeze(): Promise<() => void> {
     const pids = [...(this.#supervise?.pids ?? []), ...(await this.processes()).map(({ pid }) => pid)];
     for (const pid of pids) sendSignal(pid, 'SIGSTOP');

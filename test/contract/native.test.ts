@@ -135,7 +135,7 @@ describe('a native cluster', () => {
     await client.lostNothing(primary);
   });
 
-  it('during maintenance, pgcm does not replace a killed primary, and does not start PostgreSQL', async () => {
+  it('in maintenance mode, pgcm does not replace a killed primary, and does not start PostgreSQL', async () => {
     const old = await cluster.primary();
     const [other] = cluster.others(old);
     assert.ok(other);

@@ -13,8 +13,8 @@ const run = async (program: string, ...args: readonly string[]): Promise<string>
   (await promisify(execFile)(program, args, { timeout: 60_000 })).stdout;
 
 /**
- * Runs a command as the system user of `pgcm supervise`, but without that service's capability to read PostgreSQL's
- * files.
+ * Runs a command as the system user of `pgcm supervise`, but without the Linux capability that lets this service read
+ * PostgreSQL's files.
  */
 const asPgcm = (...command: readonly string[]): Promise<string> =>
   run('setpriv', ...['--reuid=pgcm', '--regid=pgcm', '--init-groups', '--inh-caps=-all'], '--', ...command);
@@ -48,7 +48,7 @@ const start = (program: string, ...args: readonly string[]): void => {
   servers.unshift(spawn('setpriv', ['--pdeathsig', 'KILL', '--', program, ...args], { stdio: 'ignore' }));
 };
 
-/** The commands for Pacemaker in docs/security.md. */
+/** Returns the commands from docs/security.md that set up Pacemaker's ACLs. */
 function documented(): string {
   const [commands] =
     /^ {4}cibadmin[^]*?enable-acl.*$/m.exec(readFileSync(packageFile('docs', 'security.md'), 'utf8')) ?? [];
@@ -93,8 +93,8 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await asPgcm('crm_resource', '--cleanup', '--resource', 'msPostgresql', '--node', node);
   await eventually(async () => !(await failures()), { limit: 30_000 });
 
-  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test sets
-  // `master-other`, because Pacemaker's Stateful agent already sets `master-pgsql` here.
+  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test sets a dummy
+  // score, `master-other`, because the test resource's agent (Stateful) already sets `master-pgsql`.
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));

@@ -46,7 +46,7 @@ export class PatroniServers {
       const outputs = members.map(({ name, process }) => `${name}: ${process.output.slice(-2_000)}`);
       await servers.stop();
       throw new Error(
-        `Patroni did not start a complete cluster. Its output on each member:\n${outputs.join('\n')}`,
+        `Patroni did not start a primary and two streaming standbys. Its output on each member:\n${outputs.join('\n')}`,
         {
           cause: error,
         },

@@ -35,7 +35,7 @@ describe('a real Patroni', () => {
     return { primary: await primary(), others: await others(), on };
   }, 'short-lived');
 
-  it('accepts pgcm with a user and a password, and refuses pgcm without them', async () => {
+  it('accepts requests from pgcm only if they include a user name and password', async () => {
     assert.deepEqual((await manager.inspect(never)).obstacles, []);
     const stranger = Patroni.create({ ...servers.config(), 'patroni-user': '' }, new FakeLog());
     const [found] = (await stranger.inspect(never)).obstacles;

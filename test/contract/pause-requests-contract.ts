@@ -20,7 +20,7 @@ const release: PauseRequest = { ...pause, phase: 'release', release: 42n };
 export interface PauseRequestsSetup {
   readonly requests: PauseRequests;
   readonly acquire: () => Promise<HeldLock>;
-  /** Takes the lock away from its holder. */
+  /** Takes the failover lock away from its holder. */
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 

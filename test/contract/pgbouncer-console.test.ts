@@ -86,7 +86,7 @@ describe("PgBouncer's console", () => {
     }
   }
 
-  it('a pause lets a login to PostgreSQL finish, so that queries do not fail after the pause', () =>
+  it('a pause waits until PgBouncer has finished logging in to PostgreSQL, so that queries do not fail after the pause', () =>
     duringLogin(0.5, async () => {
       const writer = await server.connect('slow');
       const reader = await server.connect('slow');
@@ -107,13 +107,13 @@ describe("PgBouncer's console", () => {
       assert.equal(await bouncer.resume(soon()), 'resumed');
     }));
 
-  it('a pause does not wait for logins to other databases', () =>
+  it('a pause does not wait for logins to databases that are not being paused', () =>
     duringLogin(60, async () => {
       await as({ loginWait: 60_000 }).pause(['app'], AbortSignal.timeout(10_000));
       assert.equal(await bouncer.resume(soon()), 'resumed');
     }));
 
-  it('after a pause was aborted, the open transaction can commit, and other clients continue immediately', async () => {
+  it('after a pause is aborted, the transaction that blocked it can commit, and other clients continue immediately', async () => {
     const writer = await server.connect('app');
     const other = await server.connect('app');
     await writer.query('CREATE TABLE kept (id int)');
@@ -142,7 +142,7 @@ describe("PgBouncer's console", () => {
     left.on('error', () => undefined);
     await left.connect();
     left.query('PAUSE').catch(() => undefined);
-    // This error shows that PgBouncer has read the first PAUSE.
+    // A second PAUSE fails, which proves that PgBouncer has read the first one.
     await assert.rejects(server.console('PAUSE'), /already suspended/);
     let done = false;
     const pause = bouncer.pause('all', soon()).then(() => (done = true));
@@ -252,7 +252,7 @@ describe("PgBouncer's console", () => {
     await bouncer.reload(soon());
   });
 
-  it('the error says which user was refused, and what to change', async () => {
+  it('if PgBouncer refuses a user, the error names the user and says what to change', async () => {
     await rejectsWith(
       as({ user: 'visitor' }).reload(soon()),
       'refused',

@@ -33,17 +33,17 @@ export interface PgBouncerServer {
 }
 
 export interface PgBouncerServerOptions {
-  /** The lines below [databases]. */
+  /** The lines of the [databases] section of the ini file. */
   readonly databases: string;
-  /** More lines below [pgbouncer]. */
+  /** Extra lines for the [pgbouncer] section of the ini file. */
   readonly settings?: string;
-  /** The timeout for each console command of `bouncer`. */
+  /** The timeout, in milliseconds, for each admin console command that `PgBouncerServer.bouncer` sends. */
   readonly timeout?: number;
   readonly user?: string;
   readonly password?: string;
 }
 
-/** `secret` is the password for the console, in tests that need a password. */
+/** The contents of PgBouncer's auth_file. The password for the admin console is "secret". */
 const USERS = '"postgres" ""\n"pgbouncer" "secret"\n"visitor" ""\n';
 
 /** Starts a PgBouncer with transaction pooling, in a temporary folder, on a free port of this machine. */

@@ -90,7 +90,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     assert.ok(file.checkpoint >= (await left(standby, 1)).position);
   });
 
-  it('if the old primary has crashed, its control file says "in production", so pgcm cannot tell whether it has diverged', async () => {
+  it('pgcm cannot tell whether a crashed primary has diverged: its control file still says "in production"', async () => {
     const [old, standby] = await pair();
     await old.end('SIGQUIT');
     await standby.promote();

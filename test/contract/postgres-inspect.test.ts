@@ -61,7 +61,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       'CREATE ROLE app LOGIN',
     );
     standby = await startPostgres({ standbyOf: primary });
-    // Wait without writing any WAL, because the first test needs an idle primary.
+    // Wait for the standby to stream. Do not write any WAL here, because the first test needs an idle primary.
     const one = await client();
     await eventually(async () => {
       const { rows } = await one.query("SELECT FROM pg_stat_replication WHERE state = 'streaming'");

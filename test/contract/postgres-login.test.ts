@@ -64,7 +64,7 @@ describe('logging in to a PostgreSQL that asks for the password in clear text', 
     await others.remove();
   });
 
-  it('pgcm sends the password only over an encrypted connection, and checks the certificate as configured', async () => {
+  it('over TCP, pgcm sends the password only with TLS, and checks the certificate as configured', async () => {
     const { port } = postgres;
     await assert.rejects(isEncrypted(optionsOf(port)), clearText);
     assert.equal(await isEncrypted(optionsOf(port, { mode: 'require', ca: undefined })), true);
@@ -82,7 +82,7 @@ describe('logging in to a PostgreSQL that asks for the password in clear text', 
     await assert.rejects(full, /TLS failed: .*127\.0\.0\.2/);
   });
 
-  it('pgcm sends the password over the unix socket without TLS, because nobody else can read this connection', async () => {
+  it('pgcm logs in over the unix socket without TLS, because nobody can eavesdrop on it', async () => {
     assert.equal(await isEncrypted({ ...optionsOf(postgres.port), socketDir: postgres.folder }), false);
   });
 

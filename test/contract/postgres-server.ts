@@ -8,10 +8,10 @@ import { freePort, serverFolder, serverIdentity, ServerProcess } from './server-
 
 export interface PostgresServer {
   readonly port: number;
-  /** The folder of its unix socket. */
+  /** The folder that contains the server's Unix socket. */
   readonly folder: string;
   readonly pid: number;
-  /** Its data directory. */
+  /** The server's data directory. */
   readonly data: string;
   /** Connects as the superuser `postgres`. The caller must end the connection. */
   connect(database?: string): Promise<Client>;

@@ -29,7 +29,7 @@ describe('the local PostgreSQL of a node', () => {
   });
   afterEach(() => postgres.close());
 
-  it('reports a primary that accepts writes, and its timeline', async () => {
+  it('a probe of a primary returns its timeline, and shows that it accepts writes', async () => {
     assert.deepEqual(await postgres.state(never), { inRecovery: false });
     assert.deepEqual(await postgres.probe(never), { inRecovery: false, timeline: 1, takesWrites: true });
   });
@@ -40,7 +40,7 @@ describe('the local PostgreSQL of a node', () => {
     await client.query('SELECT pg_reload_conf()');
     try {
       let probe = await postgres.probe(never);
-      // A connection notices a reload only between two queries.
+      // Poll, because a backend applies a configuration reload only between queries.
       while (probe.takesWrites) probe = await postgres.probe(never);
       assert.deepEqual(probe, { inRecovery: false, timeline: 1, takesWrites: false });
     } finally {

@@ -27,7 +27,7 @@ export class Program {
     return this.#child.exitCode !== null || this.#child.signalCode !== null;
   }
 
-  /** Waits until the output of the program matches. */
+  /** Waits until the program's stdout matches `pattern`. */
   async prints(pattern: RegExp): Promise<void> {
     await eventually(() => pattern.test(this.#stdout), {
       limit: 30_000,

@@ -12,7 +12,10 @@ export interface ProxyRegistrySetup {
   readonly registrationOf: (id: string) => Registration<ProxyState>;
 }
 
-/** Tests for each implementation of ProxyRegistry. `make` returns a registry that has never seen a proxy. */
+/**
+ * The tests that every implementation of ProxyRegistry must pass. `make` returns a registry that has never seen a
+ * proxy.
+ */
 export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): void {
   it('has no proxies at first', async () => {
     const { registry } = await make();
@@ -59,7 +62,7 @@ export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): 
     assert.deepEqual(await ids(), []);
   });
 
-  it('follow() reports the list immediately, and again after each change', async () => {
+  it('follow() reports the list of proxies immediately, and again after each change', async () => {
     const { registry, registrationOf } = await make();
     const seen: ProxyListing[] = [];
     const stop = new AbortController();

@@ -93,7 +93,7 @@ describe('the proxy with a real PgBouncer', () => {
     );
   });
 
-  it('keeps the owner and the mode of pgbouncer.ini, and copies special characters verbatim', async () => {
+  it('keeps the owner and the mode of pgbouncer.ini, and copies special characters from the template verbatim', async () => {
     const secret = `password='a&b<c>"d'`;
     writeTemplate(`app = host={{.Host}} port=${postgres.port} dbname=postgres user=postgres ${secret}`);
     chmodSync(server.iniFile, 0o600);
@@ -107,7 +107,7 @@ describe('the proxy with a real PgBouncer', () => {
     assert.equal(ini(), readFileSync(templateFile, 'utf8').replace('{{.Host}}', FIRST));
   });
 
-  it('ignores an invalid route: the file does not change, and there is no RELOAD', async () => {
+  it('ignores an invalid route: pgbouncer.ini does not change, and there is no RELOAD', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);

@@ -29,7 +29,7 @@ function cluster(primary: string, ...down: readonly string[]): PublishedTopology
   return { ...whole, members };
 }
 
-describe('a read-only database of a real PgBouncer', () => {
+describe('a read-only database entry in a real PgBouncer', () => {
   let postgres: PostgresServer;
   let server: PgBouncerServer;
   let routes: FakeRoutes;

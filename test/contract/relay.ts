@@ -7,7 +7,7 @@ export class Relay {
   readonly #pairs = new Set<{ readonly client: Socket; readonly target: Socket }>();
   #onText: { readonly text: string; readonly act: (client: Socket, target: Socket) => void } | undefined;
 
-  /** @param url `http://host:port` */
+  /** @param url the server to forward to, as `http://host:port` */
   static async to(url: string, listen = '127.0.0.1'): Promise<Relay> {
     const { hostname, port } = new URL(url);
     const server = createServer();

@@ -211,7 +211,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(watch.broken, []);
   });
 
-  it('waits for the checkpointer to reload synchronous_standby_names before it entitles a standby', async () => {
+  it('does not entitle a standby until the checkpointer has reloaded synchronous_standby_names', async () => {
     const { rows } = await client.query<{ pid: number }>(
       `SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'`,
     );
@@ -236,7 +236,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('keeps a standby entitled if its walsender exits because the postmaster was killed', async () => {
+  it('keeps a standby entitled if its walsender exits because the postmaster of the primary was killed', async () => {
     await confirm();
     manage();
     await standby('pg02');
@@ -273,7 +273,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual([...(await record()).entitled.keys()], ['pg01']);
   });
 
-  it('with sync-mode = strict, commits wait until a standby is back', async () => {
+  it('with sync-mode = strict, commits wait as long as no standby is connected', async () => {
     await confirm();
     manage({ strict: true });
     const receiver = await standby('pg02');

@@ -93,7 +93,7 @@ pool_mode = transaction
   const whereIs = async (client: Client): Promise<unknown> =>
     (await client.query<{ host: string }>('SELECT host(inet_server_addr()) AS host')).rows[0]?.host;
 
-  it('both pause, switch to the new primary and resume', async () => {
+  it('each PgBouncer pauses, switches to the new primary and resumes', async () => {
     const log = new FakeLog();
     const routes = new FakeRoutes();
     const bouncers = folders.map(

@@ -108,7 +108,7 @@ describe('the probe of the primary', () => {
         await client.query(`ALTER ${setting} RESET default_transaction_read_only`);
         await client.end();
       }
-      // The probe must use a new connection now, because the old setting still applies in the first connection.
+      // The probe must reconnect to see the RESET, because an existing session keeps the old setting.
       assert.deepEqual(await probe.find(address, soon()), { kind: 'writes' });
       probe.close();
     });
@@ -240,7 +240,7 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('uses a shorter time limit right after the server has closed the persistent connection', async () => {
+  it('uses a shorter timeout for the first probe after the server has closed the persistent connection', async () => {
     const relay = await Relay.to(primary.port);
     const probe = new PostgresRouteProbe({
       ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },

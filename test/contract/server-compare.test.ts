@@ -70,7 +70,11 @@ describe('whether a standby can stream from the primary', () => {
     differs(await compare(old.options, next.upstream, never), /timeline 3 is not the same here as on pg02/);
     await old.end('SIGINT');
     await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
-    assert.equal(await unfinishedWork(old.options), 'refused rewind', 'the member must need a base backup');
+    assert.equal(
+      await unfinishedWork(old.options),
+      'refused rewind',
+      'the member must be marked as needing a base backup',
+    );
   });
 
   it('a standby cannot stream if the primary has removed the WAL that the standby needs next', async () => {

@@ -131,7 +131,7 @@ describe('copying the data of the primary', () => {
     }
   });
 
-  it('a copy puts tablespaces and a separate pg_wal on the same disks as before, and removes their old data', async () => {
+  it('a new copy keeps tablespaces and a separate pg_wal on their disks, and removes the previous copy there', async () => {
     const [table, wal] = [join(member.folder, 'fast disk'), join(member.folder, 'wal')];
     for (const folder of [table, wal]) mkdirSync(folder);
     await primary.ask(`CREATE TABLESPACE fast LOCATION '${table}'`);
@@ -190,7 +190,7 @@ describe('copying the data of the primary', () => {
     assert.equal(left.signalCode, 'SIGKILL');
   });
 
-  it('a copy is refused while the PostgreSQL of this member runs', async () => {
+  it('a copy is refused while PostgreSQL is running on the receiving member', async () => {
     await copyData();
     await member.start();
     await assert.rejects(copyData(), (e) => hasCode(e, 'conflict') && /stop it first/.test(e.message));
@@ -203,7 +203,7 @@ describe('copying the data of the primary', () => {
     assert.ok(existsSync(join(member.options.dataDirectory, 'PG_VERSION')));
   });
 
-  it('during a copy, pg_stat_replication does not show the name of the member', async () => {
+  it('during a copy, pg_stat_replication does not show the name of the member that receives the copy', async () => {
     const running = copyData();
     const names = new Set<unknown>();
     await eventually(

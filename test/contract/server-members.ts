@@ -37,8 +37,9 @@ export class Members {
   }
 
   /**
-   * Creates a folder with the PostgreSQL binaries for these tests. PostgreSQL normally keeps running when pgcm exits.
-   * In this folder, `postgres` is a wrapper script that makes the kernel kill PostgreSQL when the test process exits.
+   * Creates a folder with the PostgreSQL binaries for these tests. In this folder, `postgres` is a wrapper script that
+   * makes the kernel kill PostgreSQL when the test process exits. Without the wrapper, PostgreSQL would outlive the
+   * test.
    */
   #makePrograms(): void {
     mkdirSync(this.#programs);
@@ -74,7 +75,7 @@ export class Members {
 
   /**
    * Removes the barrier, a value of synchronous_standby_names that makes all commits wait. In a real cluster, pgcm does
-   * this as soon as it has recorded the promotion in etcd.
+   * this on a newly promoted primary, as soon as the promotion is recorded in etcd.
    */
   async removeBarrier(member: Member): Promise<void> {
     await member.ask("ALTER SYSTEM SET synchronous_standby_names = ''");

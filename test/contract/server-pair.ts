@@ -43,7 +43,9 @@ export class Pairs {
   }
 }
 
-/** Makes pg01 write WAL that pg02 does not receive. Then simulates a crash of pg01, and promotes pg02. */
+/**
+ * Makes pg01 (`old`) write WAL that pg02 (`next`) does not receive. Then simulates a crash of pg01, and promotes pg02.
+ */
 export async function diverge(old: Member, next: Member): Promise<void> {
   await disconnect(next);
   await old.ask('INSERT INTO t SELECT -1 FROM generate_series(1, 10000)');

@@ -23,7 +23,10 @@ export interface Identity {
 
 let postgres: Identity | undefined;
 
-/** PostgreSQL and PgBouncer refuse to run as root. If the tests run as root, the servers run as the user postgres. */
+/**
+ * Returns the uid and gid of the user postgres if the tests run as root, and undefined otherwise. PostgreSQL and
+ * PgBouncer refuse to run as root.
+ */
 export function serverIdentity(): Identity | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const id = (flag: string): number => Number(execFileSync('id', [flag, 'postgres'], { encoding: 'utf8' }));

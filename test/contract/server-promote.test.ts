@@ -65,7 +65,7 @@ describe('promoting the local PostgreSQL', () => {
     await client.end();
   });
 
-  it('after a restart, the new primary is a standby again', async () => {
+  it('a promoted server comes back as a standby when it is restarted', async () => {
     await one.server.promote(2, never);
     await one.server.stop('immediate', never);
     await one.member.start();

@@ -31,7 +31,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
   afterEach(() => Promise.all([old.remove(), next.remove()]));
 
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
-    it(`after ${signal} and a rewind, the old primary streams from the new primary, and keeps its own configuration`, async () => {
+    it(`after a shutdown with ${signal} and a rewind, the old primary streams from the new primary, and keeps its own configuration`, async () => {
       old.configure('work_mem = 5MB');
       // As after a real failover, the old primary first starts as a standby of the new primary.
       await startAsStandbyOf(next, old);
@@ -119,7 +119,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 
 /**
  * Whether pg_rewind has begun to change the data. pg_rewind overwrites postgresql.conf with the new primary's version.
- * The original mentions this member's folder, and the new version does not.
+ * After that, the file no longer contains the path of this member's folder.
  */
 function isChanged({ options, folder }: Member): boolean {
   return !readFileSync(join(options.dataDirectory, 'postgresql.conf'), 'utf8').includes(folder);

@@ -83,11 +83,12 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal((await server.look(never)).kind, 'stopped');
   });
 
-  it('pgcm kills the orphaned children of a dead postmaster before it starts a new one', async () => {
+  it('pgcm kills the orphaned children of a dead postmaster before it starts PostgreSQL again', async () => {
     await server.start(undefined, never);
     const data = member.options.dataDirectory;
     const first = postmaster();
-    // The test uses the checkpointer and the background writer, because they run as long as the postmaster.
+    // The test uses the checkpointer and the background writer, because they run for the whole lifetime of the
+    // postmaster.
     const lasting = execFileSync('pgrep', ['-P', String(first), '-f', 'checkpointer|background writer'], {
       encoding: 'utf8',
     });
@@ -191,12 +192,12 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.ok(error.message.includes(member.options.logFile));
   });
 
-  it('pgcm does not start PostgreSQL if other users can read the data', async () => {
+  it('pgcm does not start PostgreSQL if other OS users can read the data directory', async () => {
     execFileSync('chmod', ['0755', member.options.dataDirectory]);
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('before an old primary starts again, pgcm archives its last WAL files, and removes an unusable history file', async () => {
+  it('before restarting an old primary, pgcm archives the pending WAL files and removes an unusable history file', async () => {
     const archive = join(member.folder, 'archive');
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);
@@ -214,7 +215,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.deepEqual(members.log.lines, []);
   });
 
-  it('a fast stop does not wait for a frozen standby', async () => {
+  it('a fast shutdown of the primary does not wait for a frozen standby', async () => {
     await server.start(undefined, never);
     await server.promote(2, never);
     await members.removeBarrier(member);

@@ -24,13 +24,13 @@ describe('the replication slots of a member', () => {
   const slotsOf = (member: Member): Promise<unknown> =>
     member.ask(`SELECT string_agg(slot_name, ',' ORDER BY slot_name) FROM pg_replication_slots`);
 
-  it('every member has a slot for each other member, and the slots of former members are removed', async () => {
+  it('every member has a slot for each of its peers, and the slots of former members are removed', async () => {
     await primary.ask(`SELECT pg_create_physical_replication_slot('backup')`);
     await keepSlots(primary.options, ['pg01', 'pg02', 'PG-03'], undefined, never);
     await keepSlots(standby.options, ['pg01', 'pg02', 'PG-03'], primary.upstream, never);
     assert.equal(await slotsOf(primary), 'backup,pg02,pg_03');
     assert.equal(await slotsOf(standby), 'pg01,pg_03');
-    // The slot of a connected standby stays until the standby has disconnected.
+    // pg02 is no longer a member, but its slot stays until pg02 disconnects.
     await keepSlots(primary.options, ['pg01'], undefined, never);
     assert.equal(await slotsOf(primary), 'backup,pg02');
     await standby.end();

@@ -11,7 +11,7 @@ import { serverFolder, serverIdentity, ServerProcess } from './server-process.js
 /** To the primary, `pg_receivewal --synchronous` looks like a standby. */
 const receiver = `${BINARIES}/pg_receivewal`;
 
-/** docs/decisions/0014 and test/model/synchronous.ts rely on this behaviour of PostgreSQL. */
+/** docs/decisions/0014 and test/model/synchronous.ts rely on the PostgreSQL behaviour tested here. */
 describe('in synchronous_standby_names, PostgreSQL counts connections, and not standbys', () => {
   const cleanups: (() => Promise<void>)[] = [];
   afterEach(async () => {
@@ -27,7 +27,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     return { server, client };
   };
 
-  /** Connects one more standby with this name. */
+  /** Starts a pg_receivewal with `name` as its application_name, and waits until it streams. */
   const stream = async ({ server, client }: { server: PostgresServer; client: Client }, name: string) => {
     const before = await walsenders(client);
     receive(server, name);
@@ -78,7 +78,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     assert.match(second.output, /replication slot "b" is active/);
   });
 
-  it('sync_priority is the position in the list, so it shows whether a walsender has loaded a new list', async () => {
+  it('sync_priority is the position in synchronous_standby_names, so it shows whether a walsender has reloaded', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 1 (b)');

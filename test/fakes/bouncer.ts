@@ -58,7 +58,7 @@ export class FakeBouncer implements Bouncer {
     this.#changed();
   }
 
-  /** The console accepts commands, but does not answer until thaw() is called. */
+  /** Simulates a hung PgBouncer: it accepts commands, but does not answer until thaw() is called. */
   freeze(): void {
     this.#condition = 'frozen';
   }

@@ -20,7 +20,7 @@ export type Fate =
   | 'refused'
   | 'unavailable';
 
-/** An in-memory fake of the etcd record that lists the members that may be promoted. */
+/** An in-memory fake of the entitlement record in etcd, which lists the members that may be promoted. */
 export class FakeEntitlements implements EntitlementStore {
   readonly written: Entitlement[] = [];
   readonly fates: Fate[] = [];

@@ -9,7 +9,7 @@ export interface FakeMember {
   host: string;
   state: string;
   timeline: number;
-  /** The LSN, in bytes. A primary reports it as written; a standby reports it as received and replayed. */
+  /** The LSN, in bytes. A primary reports it as its write LSN, and a standby as its receive and replay LSN. */
   position: number;
   /** Whether this member receives requests, but does not answer them. */
   isSilent: boolean;
@@ -29,7 +29,7 @@ export class FakePatroni {
   readonly members: readonly FakeMember[];
   /**
    * Every request that can change something, with the member that received it. The list omits GET requests, requests
-   * with the body `{}`, and switchovers that are scheduled in the past.
+   * with the body `{}`, and switchovers whose scheduled time had already passed.
    */
   readonly changes: { readonly member: string; readonly method: string; readonly body: unknown }[] = [];
   /** The number of GET requests for each member and path. An example of a key is `pg01 /primary`. */
@@ -41,7 +41,10 @@ export class FakePatroni {
   extra: Record<string, unknown> = {};
   sync: readonly string[] = [];
   isConnected = true;
-  /** Can replace the answer to a request. If this function returns undefined, the fake gives its usual answer. */
+  /**
+   * Tests set this function to override the answer to a request. If it returns undefined, the fake gives its usual
+   * answer.
+   */
   answer: (
     member: string,
     method: string,

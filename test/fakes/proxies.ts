@@ -3,7 +3,7 @@ import type { ProxyState, SeenProxy } from '../../src/domain/switchover.js';
 import { untilAborted } from '../../src/util/deadline.js';
 import { Followers } from './followers.js';
 
-/** The state of a proxy with default values. `parts` replaces some of these values. */
+/** Builds a ProxyState from default values and the overrides in `parts`. */
 export function proxyOf(id: string, parts: Partial<ProxyState> = {}): ProxyState {
   return {
     id,

@@ -38,8 +38,8 @@ const patient = {
 export class RemoteSite {
   readonly patroni = new FakePatroni();
   /**
-   * Supplies a fake proxy, the failover lock and most etcd data. Its fake nodes are unused, because the members come
-   * from the fake Patroni.
+   * Supplies a fake proxy, the failover lock and most etcd data. The nodes of this FakeCluster are unused, because the
+   * members come from the fake Patroni.
    */
   readonly cluster = new FakeCluster();
   readonly topologies = new FakeTopologies(this.cluster.routes);

@@ -120,8 +120,8 @@ export class FakePrimary implements ReplicationControl {
   }
 
   /**
-   * Whether commits are acknowledged. To block commits, pgcm sets synchronous_standby_names to a value that the
-   * standbys can never satisfy. Once the backends have noticed such a value, all commits wait.
+   * Whether a COMMIT would return now, instead of blocking. To block commits, pgcm sets synchronous_standby_names to a
+   * value that the standbys can never satisfy. Once the backends have noticed such a value, all commits wait.
    */
   get acknowledges(): boolean {
     return !this.waits || this.names === '' || this.names.startsWith('FIRST 1 ');

@@ -39,14 +39,14 @@ export class FakeCluster {
   readonly requests = new FakePauseRequests();
   readonly proxies = new FakeProxyRegistry();
   readonly reports: SwitchoverReport[] = [];
-  /** The reports that the history contains before the test begins. */
+  /** Reports of earlier switchovers, which are in the history before the test begins. */
   earlier: readonly SwitchoverReport[] = [reportOf('earlier')];
   /** The nodes and proxies whose PgBouncer is paused. */
   readonly paused = new Set<string>();
   readonly names = ['pg01', 'pg02', 'pg03'] as const;
   primary = 'pg01';
   timeline = 1;
-  /** The unhealthy part that a node reports in its health check. The key is the name of the node. */
+  /** Makes a node fail its health check. The key is the node name, and the value is the failing component. */
   readonly illness = new Map<string, PartHealth>();
   /** Functions that modify what a node's `inspect()` returns. The key is the name of the node. */
   readonly inspections = new Map<string, (found: NodeInspection) => NodeInspection>();
@@ -68,7 +68,7 @@ export class FakeCluster {
   readonly deaf = new Set<string>();
   /** Called after a request to move the primary was accepted. By default, the target is promoted at once. */
   onMove = (target: string): void => this.promote(target);
-  /** Called after a node has paused. */
+  /** Called after a node has paused its PgBouncer. */
   onPause: (name: string, order: PauseOrder) => void = () => undefined;
 
   constructor() {
@@ -88,7 +88,7 @@ export class FakeCluster {
     this.routes.put(this.addressOf(name));
   }
 
-  /** Registers a proxy. The proxy obeys a pause request that already exists. */
+  /** Registers a proxy. If a pause has already been requested, the proxy obeys that request. */
   join(id: string): void {
     this.proxies.put(proxyOf(id, { route: this.#route() }));
     this.#obey();
@@ -188,7 +188,8 @@ export class FakeCluster {
   }
 
   /**
-   * The APIs of `pgcm supervise` daemons that do not run on the database hosts. Each daemon answers for all members.
+   * With Patroni, `pgcm supervise` can run outside the database hosts, and answer for all members. This returns the API
+   * of one such daemon for each host name in `speakers`.
    */
   speakers(...speakers: readonly string[]): readonly NodeApi[] {
     return speakers.map((speaker) => {

@@ -13,8 +13,8 @@ const pauseExpiryMs = 25_000;
 const restartMs = 15_000;
 
 /**
- * The checks that run after the test has killed or frozen a process during a switchover. They are in the order in which
- * the cluster recovers. Each check that waits has its own time limit.
+ * The checks that run after the test has killed or frozen a process during a switchover. Their order follows the stages
+ * of the cluster's recovery. Each check that waits has its own time limit.
  */
 export const afterwards: readonly Check[] = [
   ['the lock of the switchover becomes free', lockIsFree],
@@ -115,8 +115,8 @@ async function nothingIsLeft({ arena, faultAt }: CaseState): Promise<void> {
 }
 
 /**
- * If pgcm failover refuses the switchover (status 3), it has changed nothing. So the test tries again, for a minute at
- * most.
+ * Checks that another switchover succeeds without client errors. If `pgcm failover` refuses (exit status 3), it has
+ * changed nothing, so the test retries for up to a minute.
  */
 async function nextFailoverSucceeds({ arena, load }: CaseState): Promise<void> {
   const { cluster } = arena;

@@ -18,7 +18,7 @@ export interface Roles {
 }
 
 /**
- * A cluster in which test cases run, one after the other. On each node, a program (the sampler) regularly asks
+ * A cluster that several test cases use, one after the other. On each node, a program (the sampler) regularly asks
  * PostgreSQL whether it accepts writes, and records the answers.
  */
 export class Arena {

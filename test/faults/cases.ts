@@ -42,8 +42,8 @@ export interface FaultCase {
 
 /**
  * The test sends the signal at the most dangerous moment of each step. In `lock`, `pgcm failover` already holds the
- * lock. In `pause`, all proxies have confirmed the pause. In `migrate`, the cluster manager has accepted the request,
- * and will move the primary.
+ * lock. In `pause`, all proxies have confirmed the pause. In `migrate`, the cluster manager has already accepted the
+ * request to move the primary.
  */
 export const holdPointOf: Readonly<Record<StepName, HoldPoint>> = {
   check: 'begin',
@@ -66,8 +66,8 @@ export const allCases: readonly FaultCase[] = victims.flatMap((victim) =>
 );
 
 /**
- * The acceptance tests run only the cases in this list. The list includes every victim with both signals, and every
- * step.
+ * The acceptance tests run only the cases in this list. Every victim is both killed and frozen, and every step occurs
+ * at least once.
  */
 export const subset: readonly FaultCase[] = [
   faultCase('command', 'SIGKILL', 'migrate'),

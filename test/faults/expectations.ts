@@ -1,10 +1,10 @@
 import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim } from './cases.js';
 
 /**
- * The exit statuses that a switchover may have when a process dies or freezes in one of its steps. They follow from the
- * design, not from test runs. If the table allows several statuses (`0|4`), the result depends on timing: whether a
- * killed daemon is back before it is needed, or how long etcd needs to elect a leader. Other checks verify that the
- * exit status describes the real state of the cluster.
+ * The allowed exit statuses of `pgcm failover` when a process dies or freezes during a step of the switchover. The
+ * statuses are derived from the design, not from test runs. If the table allows several statuses (`0|4`), the result
+ * depends on timing: whether a killed daemon is back before it is needed, or how long etcd needs to elect a leader.
+ * Other checks verify that the exit status describes the real state of the cluster.
  *
  *     0  done                                        4  rolled back: the primary was not moved, no client saw an error
  *     3  refused by the checks, nothing has changed  5  failed after the primary had started to move
@@ -73,8 +73,8 @@ export interface Expectation {
 }
 
 /**
- * @param pgcmRunsPostgres true if pgcm runs PostgreSQL without Pacemaker. Clients can then continue before the step
- * `release`. So the switchover can succeed even if a daemon freezes in this step.
+ * @param pgcmRunsPostgres true for a native cluster. There, clients can resume even before the step `release`, so the
+ * switchover can succeed although a daemon freezes during `release`.
  */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);
@@ -87,8 +87,8 @@ export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostg
 }
 
 /**
- * Returns which node must be the primary after `pgcm failover` has exited with this status. After status 5 or 6, it can
- * be either the old primary or the target.
+ * Returns which node must be the primary after `pgcm failover` has exited with this status. After status 5 or 6, the
+ * primary can be either the old primary or the target.
  */
 export function primaryAfter(status: ExpectedStatus, step: StepName): 'old' | 'target' | 'either' {
   if (status === 0) return 'target';

@@ -29,8 +29,8 @@ export class HeldRun {
   ) {}
 
   /**
-   * Starts the switchover, and returns when the chosen step waits for release(). Retries if `pgcm failover` refuses to
-   * start (status 3), because the cluster may be unhealthy for a moment on a busy machine.
+   * Starts the switchover, and waits until it is blocked in `step`. Retries if `pgcm failover` refuses to start (status
+   * 3), because the cluster may be unhealthy for a moment on a busy machine.
    */
   static async at(
     cluster: Cluster,
@@ -53,7 +53,7 @@ export class HeldRun {
     }
   }
 
-  /** Starts the switchover, and returns immediately. held() returns when the chosen step waits for release(). */
+  /** Starts the switchover, and returns immediately. Call held() to wait until the switchover is blocked in `step`. */
   static async start(
     cluster: Cluster,
     step: string,

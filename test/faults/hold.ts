@@ -25,7 +25,7 @@ export interface Hold {
 const lookEveryMs = 20;
 
 /**
- * Returns the same steps, but the step `hold.step` waits at the chosen moment. Names, undo actions and deadlines stay
+ * Returns a copy of `steps` in which the step `hold.step` waits at `hold.point`. Names, undo actions and deadlines stay
  * the same.
  */
 export function heldSteps(

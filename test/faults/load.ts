@@ -64,7 +64,7 @@ export class Load {
     return this.targets.find(({ name }) => this.#isOf(client, name))?.name ?? `client ${client}`;
   }
 
-  /** Waits until at least one client of each PgBouncer has got an answer to a new statement. */
+  /** Waits until a new insert has succeeded through each PgBouncer. */
   async untilAllRun(limit: number): Promise<void> {
     const since = machineClock();
     const waiting = (): readonly string[] =>
@@ -82,7 +82,7 @@ export class Load {
     }
   }
 
-  /** The longest time since `from` in which no client of this PgBouncer got an answer. */
+  /** The longest period without a successful insert through the PgBouncer `target`, starting at the time `from`. */
   longestSilence(target: string, from: number): number {
     const times = this.acks(target).map(({ done }) => done);
     const marks = [from, ...times.filter((at) => at > from), machineClock()];

@@ -1,4 +1,7 @@
-/** `npm run test:faults`: kills or freezes each process in each step of a switchover, and checks what happens. */
+/**
+ * `npm run test:faults`: runs many switchovers. In each, it kills or freezes one process at one step, and checks what
+ * happens.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readArguments, regularExpression, UsageError, wholeNumber } from '../../bench/program.js';

@@ -3,7 +3,7 @@ import type { Cluster } from '../acceptance/cluster.js';
 import { FailoverRun } from '../acceptance/failover-run.js';
 import { eventually } from '../support/eventually.js';
 
-/** The lock of a killed switchover expires within this time, because its lease lasts 10 s. */
+/** After `pgcm failover` is killed, its lock expires within this time: 10 s for the etcd lease, plus a margin. */
 export const leaseLimit = 15_000;
 /** Within this time, `pgcm supervise` cleans up after a killed switchover. */
 export const orphanLimit = 60_000;

@@ -17,7 +17,7 @@ export interface CaseResult {
   readonly name: string;
   readonly status: ExpectedStatus | undefined;
   /**
-   * The longest time that a PgBouncer went without answering any client, in milliseconds.
+   * The longest time that a PgBouncer answered none of its clients, in milliseconds.
    */
   readonly longestSilence: number;
   readonly ms: number;

@@ -7,9 +7,9 @@ export interface SamplerConfig {
   readonly intervalMs: number;
   /**
    * If false, a node counts as a primary when its PostgreSQL is not in recovery. If true, the node must also
-   * acknowledge a commit. This is needed when pgcm runs PostgreSQL itself: pgcm promotes a standby while the old
-   * primary is still running. That old primary is not in recovery, but it must not count, because it can no longer
-   * acknowledge commits.
+   * acknowledge a commit. Use true if pgcm runs PostgreSQL, because pgcm can promote a standby while the old primary is
+   * still running. That old primary is not in recovery, but it must not count, because it can no longer acknowledge
+   * commits.
    */
   readonly mustCommit: boolean;
   /** The sampler exits by itself after this time, even if the test was killed. */
@@ -37,8 +37,8 @@ export interface PrimaryPeriod {
 
 /**
  * Joins consecutive samples of the same timeline into one period. A sample shows the state at some moment between the
- * query and its answer. So a period begins when the first answer arrives, and ends when the last query is sent. In
- * between, the node was certainly a primary.
+ * query and its answer. So the node is only known to be a primary from the first answer until the last query. These two
+ * moments are the bounds of the period.
  */
 export function primaryPeriods(node: string, samples: readonly Sample[]): readonly PrimaryPeriod[] {
   const periods: PrimaryPeriod[] = [];

@@ -31,7 +31,10 @@ function mustReport({ victim }: FaultCase): boolean {
   return victim !== 'command' && !victim.startsWith('etcd-');
 }
 
-/** @param required whether a missing report is an error. Ignored for a refused switchover (status 3). */
+/**
+ * Lists the contradictions between the exit status, the log and the report.
+ * @param required whether a missing report is an error. Ignored for a refused switchover (status 3).
+ */
 export function contradictions(
   status: ExpectedStatus | undefined,
   logged: unknown,

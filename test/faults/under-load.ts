@@ -7,8 +7,8 @@ import { Load } from './load.js';
 export const expiryLimit = 40_000;
 
 /**
- * Clients write while `work` runs. At the end, all clients must get answers again, every acknowledged row must exist, and
- * there must never have been two primaries.
+ * Runs `work` while clients write to the cluster. Then asserts that all clients get answers again, that every
+ * acknowledged row exists, and that there were never two primaries at once.
  */
 export async function underLoad(arena: Arena, work: (load: Load) => Promise<void>): Promise<void> {
   const since = machineClock();

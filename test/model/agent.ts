@@ -23,7 +23,8 @@ import { reliable, possible } from './world.js';
  * the agent for one action at a time. Any call can hang.
  *
  * "The record" is the key in etcd that says who is the primary and who may be promoted. "The barrier" is a value of
- * synchronous_standby_names that makes all commits wait. rules.ts lists the rules by number.
+ * synchronous_standby_names that makes all commits wait. rules.ts lists the numbered rules of the failover protocol.
+ * The model can disable any of them.
  */
 export function agentSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -89,7 +90,7 @@ function compareAndSet(
   return [made, outcome.doubt(sentInDoubt(state, record))];
 }
 
-/** Whether this member has at least as much WAL as every running standby. Used only if the model leaves out rule 8. */
+/** Whether this member has at least as much WAL as every running standby. Used only if rule 8 is disabled. */
 function isAhead(state: State, id: MemberId): boolean {
   const own = memberOf(state, id).postgres.wal.length;
   return state.members.every(({ postgres }) => postgres.run !== 'standby' || postgres.wal.length <= own);
@@ -97,7 +98,7 @@ function isAhead(state: State, id: MemberId): boolean {
 
 /**
  * Whether this member lacks the shutdown checkpoint of the old primary, which is the last WAL entry of a clean
- * demotion. Used only if the model leaves out rule 10.
+ * demotion. Used only if rule 10 is disabled.
  */
 function lacksShutdownCheckpoint({ record, members }: State, id: MemberId): boolean {
   const old = members[record.primary]?.postgres.wal ?? '';

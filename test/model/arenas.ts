@@ -22,14 +22,14 @@ export interface Arena {
    */
   readonly entitled: readonly Names[];
   /**
-   * If this is true, the search starts after a failover, and does not use `entitled`. The standbys have WAL that the
-   * new primary lacks.
+   * If this is true, the search starts after a failover, and does not use `entitled`. In that initial state, the
+   * standbys have WAL that the new primary lacks.
    */
   readonly diverged?: boolean;
-  /** Whether to check that the cluster can always recover, and accept commits again. */
+  /** Whether to check that the cluster can always get back to accepting commits. */
   readonly liveness: boolean;
   readonly limits: Limits;
-  /** pgcm runs PostgreSQL itself, without Pacemaker. */
+  /** True if pgcm runs PostgreSQL itself, without Pacemaker. */
   readonly native?: boolean;
 }
 
@@ -116,7 +116,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   trio: {
-    about: 'three members with sync-standbys 1 and failovers',
+    about: 'three members with failovers and sync-standbys 1',
     bounds: { ...small, members: 3, faults: { ...noFaults, crash: true, unfenced: true } },
     entitled: [pair],
     liveness: false,
@@ -151,7 +151,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   'native-failovers': {
-    about: 'two members without Pacemaker, and several failovers',
+    about: 'two members without Pacemaker, with several failovers',
     bounds: { ...small, timelines: 3, faults: { ...noFaults, crash: true, unfenced: true } },
     entitled: [pair],
     native: true,

@@ -11,7 +11,7 @@ import type { Member, Names, State } from './state.js';
 import { barrier, bit, idle, nobody, ready } from './state.js';
 import type { ModelStep, World } from './world.js';
 
-/** The complete model: all processes and all faults. */
+/** Builds the model of a whole cluster for the model checker, with all processes and all faults. */
 export function clusterModel(world: World, initial: readonly State[]): Model<State> {
   return { initial, steps: (state) => clusterSteps(world, state), key: canonicalKey };
 }

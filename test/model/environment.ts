@@ -70,8 +70,9 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 }
 
 /**
- * Returns the standbys that stream from this primary and may be promoted. They must still be promotable after the
- * primary has crashed. Standbys that are already being removed from the entitlement record are left out.
+ * Returns the standbys that stream from this primary and may be promoted. The model checks that they are still
+ * promotable after the primary has crashed. Standbys that are already being removed from the entitlement record are
+ * left out.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

@@ -8,7 +8,7 @@ import type { Backup, EntitlementRecord, Member, MemberId, State } from './state
  * compare-and-set, which succeeds only if the record has not changed since the writer read it. Real etcd compares
  * revisions. The model instead gives each process a flag `fresh`, which is cleared when another process writes.
  *
- * A write that got no answer may still take effect later, but only until another write succeeds.
+ * A write that got no answer may still take effect later, unless another write succeeds first.
  */
 
 /**
@@ -22,7 +22,10 @@ export function written(state: State, record: EntitlementRecord, by?: MemberId):
   return { ...state, record, late: [], members, distrust: 0, backup: backup && { ...backup, newer } };
 }
 
-/** etcd is restored from a backup. This resets its revisions, so every pending compare-and-set fails. */
+/**
+ * Returns the state after etcd was restored from a backup. A restore resets etcd's revisions, so every pending
+ * compare-and-set fails.
+ */
 export function restored(state: State, { record, newer }: Backup): State {
   const members = state.members.map(nobodyIsFresh);
   return { ...state, record, late: [], members, distrust: newer, backup: undefined };
@@ -41,14 +44,17 @@ function nobodyIsFresh(member: Member): Member {
 
 /**
  * In a native cluster, member `id` asks the other members whether they have seen a newer record than the one in etcd.
- * That can happen after etcd was restored from a backup. Returns true if one of them has: member `id` must then leave
- * the record unchanged. Members answer even if their PostgreSQL is down.
+ * That can happen after etcd was restored from a backup. Returns true if one of them has seen a newer record. Member
+ * `id` must then leave the record unchanged. Members answer even if their PostgreSQL is down.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;
 }
 
-/** A write was sent, but no answer came. The write has not taken effect yet, and may take effect later or never. */
+/**
+ * Returns the state after a write that got no answer. The write has not taken effect yet, and may take effect later or
+ * never.
+ */
 export function sentInDoubt(state: State, record: EntitlementRecord): State {
   const late = new Map([...state.late, record].map((each) => [recordKey(each), each]));
   return {

@@ -159,7 +159,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     ],
   });
 
-  test('a state counts as stuck if every way out needs a step that is not guaranteed', () => {
+  test('a state counts as stuck if every way out needs a step that might never happen', () => {
     const model = counter(3, (n) => n !== 1);
     const goal = ({ n }: { readonly n: number }) => n === 3;
     const { finding } = explore(
@@ -171,7 +171,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.deepEqual(words(finding), []);
   });
 
-  test('a state is not stuck if `recovery` can reach a goal outside the bounds of the model', () => {
+  test('a state is not stuck if `recovery` reaches a goal, even one beyond the bounds of the model', () => {
     const goal = ({ n }: { readonly n: number }) => n === 5;
     const bounded = counter(3, () => true);
     const stuck = { shouldRecover: () => true, goal, recovery: bounded.steps };

@@ -31,8 +31,9 @@ export interface Liveness<S> {
   readonly shouldRecover: (state: S) => boolean;
   readonly goal: (state: S) => boolean;
   /**
-   * Like Model.steps, but with wider limits, for example more timelines. The search uses these steps before it reports
-   * a state as stuck, because the limits of the model may be the only obstacle.
+   * Like Model.steps, but with the bounds of the model relaxed, for example to allow more PostgreSQL timelines. The
+   * search uses these steps before it reports a state as stuck, because those bounds might be all that prevents
+   * recovery.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }
@@ -62,8 +63,8 @@ export interface Exploration<S> {
 }
 
 /**
- * Searches the model for a forbidden or stuck state. The search is breadth-first, so it reports the shortest path to
- * that state.
+ * Searches the model for a state that is forbidden, or from which the cluster cannot recover (a stuck state). The
+ * search is breadth-first, so it reports the shortest path to that state.
  */
 export function explore<S extends object>(
   model: Model<S>,

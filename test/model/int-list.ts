@@ -1,4 +1,4 @@
-/** A growing list of 32-bit numbers. A long list needs 4 to 8 bytes for each number. */
+/** A growable array of 32-bit integers. It doubles its capacity when full, so it uses 4 to 8 bytes per item. */
 export class IntList {
   private values = new Int32Array(1024);
   private used = 0;

@@ -1,7 +1,7 @@
 import type { Liveness } from './explorer.js';
 import type { IntList } from './int-list.js';
 
-/** The search for a path back to a working cluster throws an error if it exceeds this many states. */
+/** The search for a path back to a working cluster throws an error if it visits more than this many states. */
 const maxRecoveryStates = 200_000;
 
 /**
@@ -91,7 +91,7 @@ class Recovery<S> {
       }
       if (queue.length > maxRecoveryStates)
         throw new Error(
-          `it is unknown whether the cluster can recover: the search found no way back within ${maxRecoveryStates} states`,
+          `it is unknown whether the cluster can recover: the search found no path to a working state within ${maxRecoveryStates} states`,
         );
       for (const { next, reliable } of this.liveness.recovery(visit.state)) {
         const key = this.key(next);

@@ -17,7 +17,7 @@ Options
                      (default: pair). The options below override the preset.
   --without RULE     leave out a rule of the protocol, to see why this rule is needed; --list shows all rules
   --members N        number of Postgres nodes, 2 to 4
-  --standbys N       sync-standbys: number of synchronous standbys, 1 to 3
+  --standbys N       number of synchronous standbys (the setting sync-standbys), 1 to 3
   --commits N        number of commits that clients make, up to 6
   --timelines N      highest timeline number, up to 7
   --strict           use sync-mode=strict
@@ -31,10 +31,10 @@ Options
                        restore    etcd is restored from a backup
                        doubt=N    up to N etcd writes at a time have an unknown outcome
                        losses=N   up to N members are lost permanently
-  --depth N          maximum number of steps
-  --states N         maximum number of states; a million states need about 1 GB of memory
+  --depth N          maximum length of a sequence of events
+  --states N         maximum number of states to explore; a million states need about 1 GB of memory
   --safety           look only for lost commits, not for clusters that get stuck
-  --list             list the clusters and the rules
+  --list             list the preset clusters and the rules
   --help             show this text
 
 Exit status

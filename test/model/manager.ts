@@ -85,8 +85,9 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * The current manager takes the advisory lock that protects synchronous_standby_names. If another session holds this
- * lock, the manager terminates that session. Without rule 2 (see rules.ts), there is no lock.
+ * Returns the state after the member's replication manager has taken the advisory lock that protects
+ * synchronous_standby_names. If another session holds this lock, the manager terminates that session. Without rule 2
+ * (see rules.ts), there is no lock.
  */
 function locked({ rules }: World, state: State, id: MemberId): State {
   if (!rules['2']) return state;
@@ -98,8 +99,9 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * A frozen manager belongs to an old supervise process that hung and was replaced. Once it has lost its PostgreSQL
- * session, it cannot change settings. So the model drops it, unless its next action is to write the record.
+ * A frozen manager belongs to an old supervise process that hung and was replaced. Without its PostgreSQL session, such
+ * a manager cannot change settings. So this function returns undefined, unless the manager is about to write the
+ * entitlement record.
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

@@ -4,7 +4,7 @@ import { placeOf, type Candidate } from '../../src/cluster/native/succession.js'
 
 const names = ['A', 'B', 'C'];
 
-/** Returns all ways to assign one of the items to each member. */
+/** Returns every possible list with one item per member (the Cartesian product). */
 function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   return names.reduce<readonly (readonly T[])[]>(
     (found) => found.flatMap((some) => items.map((item) => [...some, item])),
@@ -19,7 +19,7 @@ function first(candidates: readonly Candidate[]): Candidate {
   return candidates[order.indexOf(0)] ?? assert.fail();
 }
 
-test('if the promotion of a member fails, the others try next, even if they have less WAL', () => {
+test('if the promotion of a member fails, the other members get their turn, even if they have less WAL', () => {
   for (const positions of combinations([0n, 1n, 2n])) {
     for (const works of combinations([true, false])) {
       if (!works.includes(true)) continue;
@@ -38,9 +38,13 @@ test('if the promotion of a member fails, the others try next, even if they have
   }
 });
 
-test('the member with the most WAL is promoted first; with equal WAL, the alphabetical order decides', () => {
+test('the member with the most WAL is promoted first; ties are broken alphabetically by name', () => {
   const all = (...positions: readonly bigint[]): readonly Candidate[] =>
     names.map((name, i) => ({ name, failedClaims: 0, position: positions[i] ?? 0n }));
   assert.equal(first(all(1n, 2n, 2n)).name, 'B');
-  assert.equal(first(all(0n, 2n, 2n)).name, 'A', 'if a WAL position is unknown, the names decide');
+  assert.equal(
+    first(all(0n, 2n, 2n)).name,
+    'A',
+    'if any WAL position is unknown (0), members are ranked by name',
+  );
 });

@@ -11,7 +11,7 @@ import { possible, reliable } from './world.js';
 /**
  * Returns the steps that `pgcm supervise` can take next on this member, in the model of a native cluster. The
  * production function `decide` chooses the action. Most actions reuse the steps of the simulated Pacemaker agent
- * (agent.ts). pgcm can be killed after each step.
+ * (agent.ts). The model can kill pgcm after any step.
  */
 export function nativeSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -39,8 +39,8 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A step that is based on a wrong view may never happen. Mark it as merely `possible`, so that the cluster's
-    // recovery cannot rely on it.
+    // A step that is based on a wrong view is not guaranteed to happen. Mark it as merely `possible`, so that the
+    // cluster's recovery cannot rely on it.
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -75,8 +75,9 @@ interface Possible {
 }
 
 /**
- * The views that the member can have of this state. In a wrong view, the member believes that a working primary is
- * lost, or sees a request for a switchover. The true views come first.
+ * The views that the member can have of this state. The true views come first. In a wrong view, the member believes
+ * that a working primary is lost. A view with a switchover request also counts as wrong, because recovery must not
+ * depend on such a request.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;

@@ -29,7 +29,7 @@ export function postgresSteps(world: World, state: State, id: MemberId): readonl
   }
 }
 
-/** Clients write to every running primary, even if etcd names another member as the primary. */
+/** Simulates a commit. In the model, clients can write to any running primary, even if etcd names a different one. */
 function commit({ bounds }: World, state: State, id: MemberId): readonly ModelStep[] {
   if (state.issued >= bounds.commits) return [];
   const { wal, waits, waiting } = memberOf(state, id).postgres;
@@ -49,7 +49,10 @@ function commit({ bounds }: World, state: State, id: MemberId): readonly ModelSt
       ];
 }
 
-/** The checkpointer and each walsender notice a change of synchronous_standby_names at different times. */
+/**
+ * Simulates a reload of synchronous_standby_names. The checkpointer (on behalf of the backends) and each walsender pick
+ * up the new value independently.
+ */
 function follow(state: State, id: MemberId): readonly ModelStep[] {
   const { names, waits, waiting, senders } = memberOf(state, id).postgres;
   const steps: ModelStep[] = [];
@@ -67,7 +70,10 @@ function follow(state: State, id: MemberId): readonly ModelStep[] {
   return steps;
 }
 
-/** Each walsender decides which commits no longer have to wait. It uses its own copy of synchronous_standby_names. */
+/**
+ * Acknowledges the commits that no longer have to wait for a standby. Each walsender decides this from its own copy of
+ * synchronous_standby_names.
+ */
 function release({ rules }: World, state: State, id: MemberId): readonly ModelStep[] {
   const { postgres } = memberOf(state, id);
   const { waiting } = postgres;
@@ -90,7 +96,7 @@ export function walsendersOf({ senders, oldSenders }: Postgres): readonly Walsen
   return walsenders;
 }
 
-/** The walsender of a disconnected standby keeps running until it notices the lost connection. */
+/** Simulates the exit of a walsender whose standby has disconnected. A walsender does not notice this at once. */
 function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly ModelStep[] {
   const { senders, oldSenders } = memberOf(state, id).postgres;
   if (oldSenders[standby] !== undefined) {
@@ -104,7 +110,10 @@ function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly Mod
   return [reliable(what, withSender(state, id, standby, undefined))];
 }
 
-/** A standby tries all members, and connects to the first member that accepts writes. This may be an old primary. */
+/**
+ * Connects the standby `id` to `primary`, if possible. A standby uses the first member that accepts writes, so it can
+ * end up on an old primary.
+ */
 function connect({ rules }: World, state: State, id: MemberId, primary: MemberId): readonly ModelStep[] {
   const [own, its] = [memberOf(state, id).postgres, memberOf(state, primary).postgres];
   if (primary === id || its.run !== 'primary') return [];

@@ -6,8 +6,8 @@ import { none, releasedUpTo } from './synchronous.js';
 import { commitsIn, lettersOf, timelineOf } from './wal.js';
 
 /**
- * Checks the invariants, which must hold in every state.
- * @returns a description of the problem, or undefined
+ * Checks the invariants, which must hold in every state of the simulated cluster.
+ * @returns a description of the violation, or undefined if there is none
  */
 export function broken(state: State): string | undefined {
   // After etcd was restored from a backup, its list of promotable members may be outdated. That is harmless until a
@@ -18,7 +18,7 @@ export function broken(state: State): string | undefined {
 
 /**
  * Every acknowledged commit must exist on the confirmed primary, which is the primary that etcd names. This check also
- * detects two primaries that acknowledge different commits, because only one of these primaries is confirmed.
+ * detects split brain: a commit that a second primary acknowledges is missing on the confirmed one.
  */
 export function lost({ record, members, acknowledged }: State): string | undefined {
   const primary = members[record.primary];

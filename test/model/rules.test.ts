@@ -20,7 +20,7 @@ const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but may not be
 
 /**
  * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. This table names the
- * scenario, and the problem that the model must then find.
+ * scenario (`arena`), and the problem that the model must then find.
  */
 const absences: Record<Rule, Absence> = {
   '1': { arena: 'pair', leads: entitledWithout },

@@ -32,8 +32,8 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
   const { stage, fresh, session, position } = manager;
   switch (stage) {
     case 'idle':
-      // With rule 5 (rules.ts), supervise looks for lost standbys on a new connection, so its old session is
-      // irrelevant.
+      // With rule 5 (rules.ts), `pgcm supervise` opens a new PostgreSQL session to check for lost standbys, so its old
+      // session is irrelevant.
       return session && rules['5'] ? idle : manager;
     case 'closing':
     case 'altered':
@@ -74,8 +74,8 @@ function simplifiedAgent(
 }
 
 /**
- * With rule 7 (rules.ts), every start of PostgreSQL overwrites synchronous_standby_names. So `names` matters only on a
- * running standby or primary.
+ * Drops the PostgreSQL state that no longer matters. With rule 7 (rules.ts), every start of PostgreSQL overwrites
+ * synchronous_standby_names (`names`). So this setting matters only on a running standby or primary.
  */
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';

@@ -1,6 +1,6 @@
 import type { Commits, Wal } from './wal.js';
 
-/** Members are numbers: 0 is A, 1 is B, and so on. */
+/** The model (docs/model.md) numbers the cluster members: 0 is member A, 1 is member B, and so on. */
 export type MemberId = number;
 export const nobody = -1;
 
@@ -10,14 +10,14 @@ export const nobody = -1;
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
- * ever connect: FIRST 1000 (names). If rule 3-count (rules.ts) is switched off, the model uses a weaker barrier. It
- * only adds a name that no standby has: FIRST n (names, barrier).
+ * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker barrier,
+ * which only adds a name that no standby has: FIRST n (names, barrier).
  */
 export const barrier: Names = 128;
 
 /**
- * The record in etcd that names the members that may be promoted. etcd.ts explains why the model needs no revision
- * numbers.
+ * The record in etcd that names the members that may be promoted. The model omits etcd's revision numbers; etcd.ts
+ * explains why.
  */
 export interface EntitlementRecord {
   readonly primary: MemberId;
@@ -35,13 +35,16 @@ export interface EntitlementRecord {
 export interface Sender {
   /** The walsender's own copy of synchronous_standby_names. */
   readonly names: Names;
-  /** The position that the standby has reported. */
+  /** The WAL flush position that the standby has reported. */
   readonly flushed: number;
-  /** Whether the standby has WAL from an older timeline that the primary does not have. */
+  /** Whether the standby has WAL that the primary lacks, on an older timeline. */
   readonly diverged: boolean;
 }
 
-/** `orphaned`: the postmaster was killed, but a backend and the walsenders are still running. */
+/**
+ * The state of a PostgreSQL server. `orphaned` means that the postmaster was killed, but a backend and the walsenders
+ * are still running.
+ */
 export type Run = 'down' | 'standby' | 'primary' | 'stopping' | 'orphaned';
 
 export interface Postgres {
@@ -55,7 +58,7 @@ export interface Postgres {
   readonly waiting: Commits;
   /** The walsender for each standby. */
   readonly senders: readonly (Sender | undefined)[];
-  /** A standby may reconnect before its old walsender has ended. Then this list contains the old walsender. */
+  /** The previous walsender of each standby, if the standby reconnected before that walsender exited. */
   readonly oldSenders: readonly (Sender | undefined)[];
   /** The primary from which this standby streams. */
   readonly upstream: MemberId;
@@ -67,10 +70,10 @@ export interface Postgres {
  * The replication manager in `pgcm supervise` on a primary. It changes the set of promotable standbys in stages:
  * - idle: no change is in progress
  * - closing: the barrier is set, but synchronous_standby_names still contains the old names
- * - altered: the barrier and the new names are set; the manager checks with a test commit that commits wait
- * - proven: the manager waits until the new standby has flushed enough WAL, and then writes the record
- * - recorded: the record is written; the manager must still set synchronous_standby_names
- * - rollback: a write got no answer, so the manager rereads the record (only if rule 1 in rules.ts is off)
+ * - altered: the barrier and the new names are set; the manager checks that a test commit blocks
+ * - proven: the barrier works; the manager writes the record once the new standby has flushed enough WAL
+ * - recorded: the record is written; the manager must still make synchronous_standby_names match it
+ * - rollback: etcd did not answer a write, so the manager rereads the record (only if rule 1 in rules.ts is off)
  * - unrecorded: synchronous_standby_names is changed, but the record is not written yet (only if rule 4 is off)
  */
 export interface Manager {
@@ -82,8 +85,8 @@ export interface Manager {
   /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
   /**
-   * The WAL position of the primary once the barrier was known to block all commits. A standby that has flushed up to
-   * here has every acknowledged commit.
+   * The WAL position of the primary at the moment when the barrier was known to block all commits. A standby that has
+   * flushed up to here has every acknowledged commit.
    */
   readonly position: number;
 }
@@ -132,7 +135,10 @@ export interface State {
 
 export interface Backup {
   readonly record: EntitlementRecord;
-  /** The members that have seen a newer record than this backup. They have stored its version number outside etcd. */
+  /**
+   * The members that have seen a newer record than this backup. They have stored the version number of that newer
+   * record outside etcd.
+   */
   readonly newer: Names;
 }
 
@@ -153,7 +159,7 @@ export function nameOf(member: MemberId): string {
 
 const texts = Array.from({ length: 2 * barrier }, (_, names) => textOf(names));
 
-/** For example {A, B}, which stands for synchronous_standby_names = FIRST 2 (A, B). */
+/** Formats a set of members, for example as {A, B}, which stands for synchronous_standby_names = FIRST 2 (A, B). */
 export function namesText(names: Names): string {
   return texts[names] ?? textOf(names);
 }

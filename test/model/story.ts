@@ -43,9 +43,9 @@ function stepLines(
 }
 
 /**
- * A forbidden state may not harm clients yet: for example, a promotable standby lacks a commit. This function finds the
- * shortest continuation in which clients really lose that commit. The only faults that this search injects are crashes.
- * It may use one more timeline than the original search.
+ * Some forbidden states have not harmed clients yet: for example, a promotable standby lacks a commit. This function
+ * finds the shortest continuation in which clients really lose that commit. The only faults that this search injects
+ * are crashes. It is allowed one more timeline than the search that found the forbidden state.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;
@@ -72,7 +72,7 @@ export function sizeOf({ exploration, ms }: Run): string {
   const { finding, states, steps, depth, complete } = exploration;
   const whole = complete
     ? 'these are all possible states'
-    : 'these are NOT all possible states, and recovery was not checked';
+    : 'these are NOT all possible states, so the check for stuck states was skipped';
   const reach = finding.kind === 'broken' ? 'the search ended when it found the problem' : whole;
   const count = (number: number) => number.toLocaleString('en');
   return (

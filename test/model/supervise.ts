@@ -45,8 +45,8 @@ export class Supervise {
   }
 
   /**
-   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier is set before the new names, or together
-   * with them.
+   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier is added to synchronous_standby_names
+   * before the new standby, or at the same time.
    */
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
@@ -109,9 +109,10 @@ export class Supervise {
 
   /**
    * Returns true if no walsender can release waiting commits. Each walsender has its own copy of
-   * synchronous_standby_names. A walsender can release commits only if its copy lists its own standby and has no
-   * barrier. The real `pgcm supervise` cannot see these copies. It reads pg_stat_replication.sync_priority instead: the
-   * real barrier starts with dummy names, so a walsender that has loaded it shows a larger number there.
+   * synchronous_standby_names. A walsender can release commits only if this copy has no barrier and lists the standby
+   * that the walsender serves. The real `pgcm supervise` cannot see these copies. It reads
+   * pg_stat_replication.sync_priority instead: the real barrier starts with dummy names, so a walsender that has loaded
+   * it shows a larger number there.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -189,8 +190,8 @@ export class Supervise {
   }
 
   /**
-   * Sets synchronous_standby_names to the standbys that etcd lists as promotable. With rule 3-copies, the barrier stays
-   * in the setting until every walsender has reloaded it.
+   * Sets synchronous_standby_names to the standbys that etcd lists as promotable. If the rule `3-copies` is on, the
+   * barrier stays until every walsender has loaded the new list.
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;

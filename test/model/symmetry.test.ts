@@ -33,7 +33,7 @@ function someStates(world: World, count: number): readonly State[] {
   return states;
 }
 
-test('the names of the members make no difference to what can happen', () => {
+test('swapping the names of the members does not change which steps the model can take', () => {
   const { bounds } = arenas.trio;
   const faults = { ...bounds.faults, orphans: true, successor: true, move: true, losses: 1 };
   const world = { rules: rulesWithout(), bounds: { ...bounds, timelines: 4, commits: 3, faults } };

@@ -15,7 +15,7 @@ import { barrier, bit, has, memberOf, nobody } from './state.js';
  * Returns the key by which the model checker recognizes a state that it has already explored. The model treats all
  * members alike. So states that differ only in the names of the members count as one state. To find such states, the
  * members are sorted by some of their properties. Members that tie keep their order, so equivalent states can still get
- * different keys. That only costs time.
+ * different keys. The checker then explores both, which is slower but still correct.
  */
 export function canonicalKey(state: State): string {
   for (let id = 1; id < state.members.length; id++) {

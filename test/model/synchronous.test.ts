@@ -28,7 +28,7 @@ test('a standby with two walsenders counts twice', () => {
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 4), walsender(b, B | C, 5)]), 4);
 });
 
-test('D counts towards the old setting FIRST 2 (B, C) as soon as its own walsender has loaded a setting that names D', () => {
+test('a walsender that still uses FIRST 2 (B, C) also counts standby D, once the walsender of D has loaded a setting that names D', () => {
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
   assert.equal(releasedUpTo(rules, [older, newcomer]), 4);

@@ -11,14 +11,15 @@ export interface Walsender extends Sender {
 export const none = -1;
 
 /**
- * The position up to which PostgreSQL releases waiting commits, for synchronous_standby_names = FIRST n (all n names).
+ * Returns the WAL position up to which PostgreSQL releases the commits that wait for synchronous standbys. The setting
+ * synchronous_standby_names has the form FIRST n (...), and lists n names.
  *
- * PostgreSQL does not check that each name is connected. Each walsender has its own copy of the setting, and decides on
- * its own:
- * - It selects every walsender that finds its standby in its own copy of the setting. A standby with two walsenders
+ * PostgreSQL does not check that every listed standby is connected. Each walsender has its own copy of the setting, and
+ * decides on its own:
+ * - It selects every walsender W whose standby is listed in W's copy of the setting. A standby with two walsenders
  *   counts twice.
  * - It sorts the selected walsenders by sync_priority, and takes the first n.
- * - If it finds n walsenders, including itself, it releases commits up to the lowest position of these n.
+ * - If it finds n walsenders, including itself, it releases commits up to the lowest flush position among them.
  *
  * If two walsenders have the same priority, their order is undefined. The model picks the order that releases the most
  * commits.
@@ -27,9 +28,9 @@ export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): nu
   let released = none;
   for (const own of walsenders) {
     if (!has(own.names, own.standby)) continue;
-    // To block all commits, pgcm sets FIRST 1000 (names). Without rule 3-count (rules.ts), it would only add a dummy
-    // standby name, as in FIRST 2 (b, barrier). That is not enough: two connections from standby b would satisfy FIRST
-    // 2.
+    // To block all commits, pgcm sets FIRST 1000 (names). Without the rule `3-count` (see rules.ts), pgcm would only
+    // add a dummy standby name, as in FIRST 2 (b, barrier). That is not enough: two connections from standby b would
+    // satisfy FIRST 2.
     if (rules['3-count'] && (own.names & barrier) !== 0) continue;
     const first = candidates(walsenders, own).slice(0, count(own.names));
     if (first.length < count(own.names) || !first.includes(own)) continue;

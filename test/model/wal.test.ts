@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { canStream, commitsIn, lettersOf, rewound, timelineOf } from './wal.js';
 
-// A WAL is written as a string: each letter is a commit, and each digit starts the timeline with that number.
+// These tests represent the WAL of a server as a string: each letter is a commit, and each digit starts the timeline
+// with that number.
 
 test('the timeline and the commits can be read from a WAL string', () => {
   assert.equal(timelineOf(''), 1);
@@ -12,7 +13,7 @@ test('the timeline and the commits can be read from a WAL string', () => {
   assert.equal(lettersOf(commitsIn('ab2c4d', 3)), 'ab');
 });
 
-test('a standby can stream if its timeline and position are in the history of the source', () => {
+test('a standby can stream if its timeline and position are in the history of its source server', () => {
   assert.ok(canStream('', 'ab2c'));
   assert.ok(canStream('ab', 'ab2c'));
   assert.ok(canStream('ab2', 'ab2c'));
@@ -33,7 +34,7 @@ test('pg_rewind replaces everything after the point where the timelines diverge'
   assert.equal(rewound('ab3x', 'ab2c'), 'ab2c');
 });
 
-test('pg_rewind does nothing if the target only lacks some WAL', () => {
+test('pg_rewind does nothing if the server to rewind is behind but has not diverged', () => {
   assert.equal(rewound('a', 'ab2c'), 'a');
   assert.equal(rewound('ab', 'ab2c'), 'ab');
 });

@@ -1,7 +1,7 @@
 /**
  * The write-ahead log of a member, as a string with one character per WAL record. A letter is a commit, a digit is the
  * start of the timeline with this number, and `.` is a shutdown checkpoint. PostgreSQL compares two logs only by
- * position and timeline number. The letters let the model check whether they really contain the same commits.
+ * position and timeline number. The letters let the model check whether two logs really contain the same commits.
  */
 export type Wal = string;
 
@@ -55,8 +55,8 @@ export function timelineOf(wal: Wal): number {
 
 /**
  * Whether a server with the log `source` can stream to a standby with the log `wal`. Like PostgreSQL, this function
- * compares only numbers: the source must know the standby's timeline, and this timeline must not end before the
- * standby's position.
+ * compares only numbers: the standby's timeline must be in the source's history, and the standby must not be past the
+ * point where that timeline ends on the source.
  */
 export function canStream(wal: Wal, source: Wal): boolean {
   const starts = history(source);

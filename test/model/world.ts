@@ -2,13 +2,16 @@ import type { Decision } from '../../src/cluster/native/decide.js';
 import type { Rules } from './rules.js';
 import type { State } from './state.js';
 
-/** What can go wrong. A fault that is set to `true` can happen any number of times. */
+/**
+ * The faults that the model checker may inject into the simulated cluster. A fault that is set to `true` can happen any
+ * number of times.
+ */
 export interface Faults {
   /** All processes of PostgreSQL die at once. */
   readonly crash: boolean;
   /** Only the postmaster is killed. A backend and the walsenders keep running. */
   readonly orphans: boolean;
-  /** A replication connection breaks. The walsender may keep running. */
+  /** A replication connection breaks. The walsender might not notice, and keep running. */
   readonly cut: boolean;
   /** How many writes to etcd can be unanswered at the same time. Such a write may still take effect later. */
   readonly doubt: number;
@@ -64,8 +67,8 @@ export interface ModelStep {
 }
 
 /**
- * A step that happens sooner or later, so the cluster can count on it. Examples are the steps of the protocol, and a
- * restart of PostgreSQL.
+ * A step that happens sooner or later, so the cluster can count on it. Examples are pgcm's own actions and a restart of
+ * PostgreSQL.
  */
 export function reliable(what: string, next: State): ModelStep {
   return { what, next, reliable: true };

@@ -10,8 +10,8 @@ import { packageFile } from '../../src/util/package-root.js';
 export type Pairs = Readonly<Record<string, string>>;
 
 /**
- * A parsed Pacemaker configuration. Tests use it to check that the scripts generated for crm and for pcs are
- * equivalent.
+ * A parsed Pacemaker configuration. Tests use it to check that pgcm generates equivalent scripts for Pacemaker's two
+ * command-line tools, crm and pcs.
  */
 export interface Meaning {
   readonly resource: string;
@@ -122,7 +122,10 @@ function operation(name: string, { interval, role, ...rest }: Pairs): readonly [
   return [[name, interval, ...(role === undefined ? [] : [role])].join(' '), rest];
 }
 
-/** Removes the timeouts, because the playground sets longer timeouts for busy machines. */
+/**
+ * Removes the timeouts before a comparison. The playground's timeouts are longer on purpose, to allow for busy
+ * machines.
+ */
 export function withoutTimeouts(operations: Meaning['operations']): Meaning['operations'] {
   return Object.fromEntries(
     Object.entries(operations).map(([key, { timeout, ...rest }]) => [key, timeout === undefined ? {} : rest]),

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 
 /**
- * Waits until `check` returns true. If `check` does not return true within `limit` ms, the test fails. The limit is
- * long, because a test must also pass on a slow machine.
+ * Waits until `check` returns true. If `check` does not return true within `limit` ms, the test fails. The default
+ * limit is generous, because a test must also pass on a slow machine.
  *
  * Between two checks, this function pauses for a few milliseconds. After a slow check, it pauses for twice as long as
  * that check took. Otherwise, expensive checks would slow down the very work that the test is waiting for.

@@ -10,8 +10,8 @@ import { cutPower, type ActiveFault } from './power.js';
 
 const changeMs = 4_000;
 /**
- * How long clients write while one standby is cut off. Commits do not wait for this standby. The time must be too short
- * for `pgcm supervise` to notice that the standby is cut off.
+ * How long clients write while one standby is cut off. Commits do not wait for this standby. Keep this time short, so
+ * that `pgcm supervise` does not notice that the standby is cut off.
  */
 const behindMs = 700;
 /** Writes WAL. Unlike a commit of data, this statement does not wait for a standby. */
@@ -20,8 +20,8 @@ const wal = (megabytes: number): string =>
 const lastWal = wal(4);
 const commonWal = wal(2);
 /**
- * How long divergedStandby() waits for new WAL to replicate. The time must be too short for `pgcm supervise` to notice
- * that one standby is cut off.
+ * How long divergedStandby() waits for new WAL to replicate. Keep this time short, so that `pgcm supervise` does not
+ * notice that one standby is cut off.
  */
 const lastWalMs = 500;
 const entitledAgainMs = 8_000;
@@ -52,9 +52,9 @@ export async function powerAtChange(site: Site, fault: PlannedFault): Promise<Ac
 
 /**
  * The asynchronous standby is cut off from the primary, and misses the newest commits. Then PostgreSQL on the
- * synchronous standby is killed. A bug could now allow the promotion of the cut-off standby. At that point, the primary
- * loses power. The node that is promoted must have every acknowledged commit. (Freezing the asynchronous standby would
- * not make it miss commits, because the socket of a frozen process still receives data.)
+ * synchronous standby is killed. If pgcm had a bug, it might now list the cut-off standby as promotable. Finally, the
+ * primary loses power. The node that is promoted must have every acknowledged commit. (Freezing the asynchronous
+ * standby would not make it miss commits, because the socket of a frozen process still receives data.)
  */
 export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -118,7 +118,7 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
 /**
  * The primary loses its power. A standby announces in etcd that it will be promoted. Then the test freezes etcd, so the
  * new primary cannot record that its promotion is complete. It accepts writes, but must not acknowledge them. Then it
- * loses its power, too. If another node becomes the primary, these writes must be gone on all nodes.
+ * loses its power, too. If another node becomes the primary, every node must discard these writes.
  */
 export async function lostClaim(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const claim = recordThat(site, (record) => !record.includes('"claimant":""'), claimMs);

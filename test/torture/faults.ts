@@ -80,7 +80,7 @@ async function cut(site: Site, victim: string | undefined): Promise<ActiveFault 
   };
 }
 
-/** Packets between two nodes get lost in one or both directions. Both nodes can still reach all other nodes. */
+/** Drops the packets between two nodes, in one or both directions. Both nodes can still reach all other nodes. */
 async function cutBetween(
   site: Site,
   { draws }: PlannedFault,

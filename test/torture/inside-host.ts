@@ -105,7 +105,7 @@ export async function freeDisk(site: Site, host: string): Promise<void> {
   await site.attempt(host, 'rm', '-f', filler, `${filler}.rest`);
 }
 
-/** Lets all frozen processes on the host continue. */
+/** Sends SIGCONT to all frozen processes on the host. */
 export async function thawAll(site: Site, host: string): Promise<void> {
   const stopped = `${allProcesses} | awk '$3 == "T" { print $1 }'`;
   await site.attempt(host, 'sh', '-c', `for pid in $(${stopped}); do kill -CONT $pid; done`);

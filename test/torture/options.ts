@@ -13,11 +13,11 @@ acknowledged row still exists, and that two primaries never acknowledged writes 
 A failed check is called a violation.
 
 Options (default values are in parentheses)
-  --minutes N    start new series of faults for N minutes (10); on a slow machine, the run may take 2 x N minutes
+  --minutes N    keep starting new series of faults for N minutes (10); on a slow machine, the run may take twice that
   --seed N       seed that decides which faults happen; reuse the seed of an earlier run to replay its faults;
                  the default is random
   --cluster KIND cluster manager: pacemaker or native (pacemaker); native has no fencing
-  --fencing off  test a cluster without fencing (by default, the cluster has fencing)
+  --fencing off  test a cluster without fencing (by default, a Pacemaker cluster has fencing)
   --agent NAME   resource agent that runs PostgreSQL: pgcm or stock (pgcm)
   --opener KIND  start each series with this kind of fault; --list shows the possible kinds
   --plant NAME   put a bug into a copy of pgcm, to check that the test finds it; --list shows all bugs

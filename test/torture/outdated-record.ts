@@ -6,17 +6,17 @@ import { signalProcess } from './inside-host.js';
 import type { Site } from './site.js';
 
 const limit = 30_000;
-/** How long clients write while one standby is stopped. This standby then lacks their commits. */
+/** How long clients write while one standby is stopped. The stopped standby misses these writes. */
 const behindMs = 2_000;
 /** How long the test waits to see whether a member is wrongly promoted. */
 const nobodyMs = 5_000;
 
 /**
  * Checks that a restore of etcd does not lead to a wrong promotion. etcd holds a record of the members that may be
- * promoted. The test restores a backup whose record lists a standby that has since missed commits. Then the primary
- * loses power. pgcm must not promote any member. Finally, the test runs `pgcm adopt` to write a new record that names
- * the other standby, which has every commit. The cluster must be healthy when the test begins. Returns what went wrong,
- * or undefined if the test passed.
+ * promoted. The test backs up etcd, makes a standby in that record miss some commits, and restores the backup. Then the
+ * primary loses power. pgcm must not promote any member. Finally, the test runs `pgcm adopt` to write a new record that
+ * names the other standby, which has every commit. The cluster must be healthy when the test begins. Returns what went
+ * wrong, or undefined if the test passed.
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -73,7 +73,8 @@ async function restoreOldRecord(site: Site, { primary, removed, successor }: Mem
 }
 
 async function promotedOf(site: Site, names: readonly string[]): Promise<string | undefined> {
-  // A wrongly promoted member may have stopped again. So first check which server has acknowledged the clients' writes.
+  // A wrongly promoted member might have stopped by now, so pg_is_in_recovery() could miss it. First check which node
+  // acknowledged the latest write.
   const acknowledged = await site.primary();
   if (acknowledged !== undefined) return acknowledged;
   for (const name of names) if ((await isInRecovery(site, name)) === 'f') return name;
@@ -82,8 +83,8 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 
 /**
  * Retries `pgcm adopt` until it succeeds. The command fails for the first few seconds, because etcd still shows the old
- * primary as running. Each attempt gets a long timeout: a killed attempt might already have written the record, and all
- * later attempts would then be refused.
+ * primary as running. Each attempt gets a long timeout. If an attempt timed out after it had written the record, pgcm
+ * would refuse all later attempts.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

@@ -18,12 +18,15 @@ export interface Plant {
   readonly name: string;
   /** Describes the bug. */
   readonly says: string;
-  /** The kinds of cluster in which this bug has an effect: with Pacemaker, or `native` (pgcm runs PostgreSQL). */
+  /** The kinds of cluster in which this bug has an effect: `pacemaker`, or `native` (pgcm runs PostgreSQL). */
   readonly clusters: readonly TortureCluster[];
   readonly edits: readonly Edit[];
 }
 
-/** Truncates the WAL of an old primary at the position where the timeline of the new primary forks off. */
+/**
+ * Source code for the bug `trimmed-wal`. It truncates the WAL of an old primary at the position where the timeline of
+ * the new primary forks off.
+ */
 const trimWal = `
 async function trimWal(options, from, signal) {
   const { binDir, dataDirectory, local } = options;
@@ -87,7 +90,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'degraded-before-record',
-    says: 'when a standby is lost, the primary acknowledges commits alone while the entitlement record still lists this standby',
+    says: 'when a standby is lost, commits stop waiting for it before it is removed from the entitlement record',
     clusters,
     edits: [
       {
@@ -179,7 +182,7 @@ export function plantNamed(name: string, cluster: TortureCluster): Plant {
 /**
  * Copies the parts of this checkout that the hosts need, and adds the bug to the copy.
  * @param folder the destination; existing contents are deleted
- * @throws Error if the text to replace does not occur exactly once. Then the bug must be adapted to the current code.
+ * @throws Error if the text to replace does not occur exactly once. In that case, update the bug's `edits`.
  */
 export function plantInto(folder: string, { edits }: Plant): void {
   rmSync(folder, { recursive: true, force: true });

@@ -10,11 +10,13 @@ const pollMs = 400;
 const quickPollMs = 100;
 /** When one node is switched off, the clients of the other nodes must get answers within this time. */
 const withoutOneMs = 30_000;
-/** Time limit for the recovery. The clock starts once all hosts and network links are up again. */
+/**
+ * The cluster must be healthy again within this time. The clock starts once all hosts and network links are up again.
+ */
 const recoveryMs = 60_000;
 /**
- * The time limit for the recovery with Pacemaker's stock `pgsql` agent. It is longer, because this agent leaves a lock
- * file on an old primary, and does not start PostgreSQL there until the test has deleted the file.
+ * Used instead of `recoveryMs` if Pacemaker runs the stock `pgsql` agent. It is longer, because this agent leaves a
+ * lock file on an old primary, and does not start PostgreSQL there until the test has deleted the file.
  */
 const stockRecoveryMs = 180_000;
 

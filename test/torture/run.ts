@@ -18,7 +18,9 @@ import { Timeline } from './timeline.js';
 import { Writers } from './writers.js';
 
 const minuteMs = 60_000;
-/** The clients exit by themselves this many seconds after the longest possible run, in case the test was killed. */
+/**
+ * In case the test is killed, the clients exit by themselves: after the maximum duration of the run plus this margin.
+ */
 const spareSeconds = 1_200;
 const followMs = 250;
 const quickSwitchOnMs = 1_000;
@@ -160,7 +162,7 @@ class TortureRun {
   }
 
   async #removeOneNode(draw: number): Promise<readonly string[]> {
-    // Skip this test with Pacemaker's stock `pgsql` agent, which may need an administrator after the loss of a node.
+    // Do not remove a node if Pacemaker uses the stock `pgsql` agent: the cluster might then need manual repair.
     if (this.options.agent === 'stock') return [];
     const { ms, violation } = await testWithoutOneNode(this.site, draw, this.say);
     this.#absences.push(ms);

@@ -31,7 +31,8 @@ const openingMs = 6_000;
 
 /**
  * Plans the faults. The same arguments give the same plan, unless again() adds skipped faults. Each storm starts with
- * an opener, a fault that needs a healthy cluster. The other kinds of faults are dealt like a shuffled deck of cards:
+ * an opener: a fault that can be injected only while the cluster is still healthy. The other kinds of faults are dealt
+ * like a shuffled deck of cards:
  * every kind is used once before any is repeated.
  */
 export class FaultSchedule {

@@ -9,7 +9,10 @@ import type { Writers } from './writers.js';
 
 const quickMs = 8_000;
 
-/** The cluster under test. Its primary is the node that acknowledged the last write, whatever Pacemaker reports. */
+/**
+ * The cluster under test. The node that acknowledged the last write counts as the primary, whatever the cluster manager
+ * reports.
+ */
 export class Site {
   /**
    * Hosts that are switched off as part of an injected fault. Only the code for that fault may switch them on again.
@@ -63,7 +66,7 @@ export class Site {
     return primary ?? pick((2 * draw) % 1, await this.nodes());
   }
 
-  /** Runs a command on a host that may be frozen or off. Never throws. */
+  /** Runs a command on a host. Never throws, even if the host is frozen or switched off. */
   async attempt(host: string, ...argv: string[]): Promise<RunResult> {
     try {
       return await this.cluster.playground.exec(host, argv, { timeoutMs: quickMs });

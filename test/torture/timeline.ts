@@ -4,7 +4,7 @@ import type { WriterRecord } from './records.js';
 
 const stallMs = 1_000;
 
-/** The log of the test. Each line says what happened, and when. Each line is printed, and written to a file. */
+/** The event log of the torture test (not a PostgreSQL timeline). Each line is printed, and written to a file. */
 export class Timeline {
   readonly #start = machineClock();
   readonly #seen: { count: number; last: number; errors: number; told: boolean };

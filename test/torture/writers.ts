@@ -25,8 +25,8 @@ alter table ${table} owner to app;
 create table ${oldRows} as select id, 0 as v from generate_series(1, 20000) as id`;
 
 /**
- * The clients that insert rows during the torture test. The test injects no faults on their host. Some use PgBouncer,
- * and the others connect to PostgreSQL directly.
+ * The clients that insert rows during the torture test. The test injects no faults on their host. Some clients use
+ * PgBouncer, and the others connect to PostgreSQL directly.
  */
 export class Writers {
   private constructor(
@@ -87,7 +87,7 @@ export class Writers {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** Like silent(), but counts only the writes that were sent after `moment`. */
+  /** Finds the clients that have no acknowledgement for any write sent after `moment`. Returns one name per client. */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

@@ -56,7 +56,7 @@ describe('pgcm adopt', () => {
       (error) => hasCode(error, 'refused') && why.test(error.message),
     );
 
-  it('writes a record that entitles only NODE, with higher values for `counter` and `highest` (timeline)', async () => {
+  it('writes a record that entitles only NODE, and raises its counter and highest timeline above all known values', async () => {
     await adopt(options, never);
     const { counter, highest, ...rest } = store.record;
     assert.deepEqual(rest, {

@@ -83,7 +83,7 @@ test('the milestones of a switchover are found in the logs', () => {
   });
 });
 
-test('the intervals add up to the whole time, even if a milestone is missing', () => {
+test('the intervals cover the time from the first to the last milestone, even if one is missing', () => {
   for (const one of [result, { ...result, daemons: [] }]) {
     const sum = [...intervals(milestonesOf(one)).values()].reduce((all, value) => all + value, 0);
     assert.ok(Math.abs(sum - 1_590) < 3, `the intervals must add up to 1590 ms, but add up to ${sum} ms`);
@@ -116,7 +116,7 @@ test('the events of pgcm failover and of the daemons are sorted by time', () => 
   );
 });
 
-test('the log of supervise shows when Pacemaker was asked to move the primary', () => {
+test('the log of pgcm supervise shows when Pacemaker was asked to move the primary', () => {
   assert.equal(near(moveIssuedAt(daemons, 'pg02')), 40);
   assert.equal(moveIssuedAt(daemons, 'pg03'), undefined);
 });

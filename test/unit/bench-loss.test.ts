@@ -64,7 +64,7 @@ describe('the benchmark results for the loss of a primary', () => {
     assert.deepEqual({ lost, doubt, errors }, { lost: 1, doubt: 1, errors: 1 });
   });
 
-  it('contain the highest number of errors for one client in one run', () => {
+  it('contain the highest error count that any client had in a single run', () => {
     assert.equal(mostPerClient([failure(0, 1, 1), failure(1, 2, 1), failure(1, 3, 1)]), 2);
     assert.equal(mostPerClient([]), 0);
     const runs = [
@@ -85,7 +85,7 @@ describe('the benchmark results for the loss of a primary', () => {
     assert.deepEqual(fencing_ms, { min: 40, median: 65, max: 90 });
   });
 
-  it('take the fencing duration from the most recent fencing of the host in the Pacemaker log', () => {
+  it('use the Pacemaker log to measure how long the last fencing of the host took', () => {
     const log = [
       'Nov 30 15:20:00.100 pg02 pacemaker-controld  [1] (controld_execute_fence_action) 	notice: Requesting fencing (off) of node pg01 | action=1 timeout=60000',
       'Nov 30 15:20:09.000 pg02 pacemaker-controld  [1] (tengine_stonith_callback) 	notice: Fence operation 2 for pg01 succeeded',
@@ -100,7 +100,7 @@ describe('the benchmark results for the loss of a primary', () => {
     assert.equal(
       fencingIn(log, 'pg03'),
       undefined,
-      'the log does not show yet that the fencing of pg03 has ended',
+      'there must be no duration for pg03, because its fencing has not finished',
     );
   });
 

@@ -43,7 +43,7 @@ test('only acknowledged statements count for the longest wait', () => {
   assert.equal(longestWait([]), 0);
 });
 
-test('slowestRate() returns the write rate of the slowest client, which is 0 if a client wrote nothing', () => {
+test('slowestRate() returns the write rate of the slowest client, or 0 if any client wrote nothing', () => {
   const acks = [0, 100, 200, 300].map((at) => ack(at)).concat([ack(50, { client: 1 })]);
   assert.equal(slowestRate(acks, [0, 1], { from: 0, to: 400 }), 2.5);
   assert.equal(slowestRate(acks, [0, 1, 2], { from: 0, to: 400 }), 0);
@@ -62,7 +62,7 @@ test('minimum, median and maximum are calculated for an odd and for an even numb
   assert.throws(() => spread([]), /at least one/);
 });
 
-test('the histogram ignores times outside of its window', () => {
+test('the histogram ignores timestamps outside the measured period', () => {
   assert.deepEqual(histogram([-1, 0, 99, 100, 250, 300], { from: 0, to: 300 }, 100), [2, 1, 1]);
 });
 

@@ -102,7 +102,7 @@ class Hosts {
 }
 
 describe('a client that chooses its host', () => {
-  it('uses the first host that accepts writes, and closes the connections to the hosts before it', async () => {
+  it('uses the first host that accepts writes, and disconnects from the hosts that it tried earlier', async () => {
     const hosts = new Hosts({ a: 'gone', b: 'on', c: 'breaks', d: 'off', e: 'off' });
     const { host } = await firstWritable(['a', 'b', 'c', 'd', 'e'], hosts.open);
     assert.equal(host, 'd');
@@ -110,13 +110,13 @@ describe('a client that chooses its host', () => {
     assert.deepEqual(hosts.closed, ['b', 'c']);
   });
 
-  it('fails with the error of the last host', async () => {
+  it('fails with the error from the last host if no host accepts writes', async () => {
     const standbys = new Hosts({ a: 'gone', b: 'on' });
     await assert.rejects(firstWritable(['a', 'b'], standbys.open), /session is read-only: b/);
     await assert.rejects(firstWritable(['b', 'a'], standbys.open), /a is gone/);
   });
 
-  it('gets the addresses of all nodes, in their order', () => {
+  it('gets the addresses of all nodes, in the order given', () => {
     assert.deepEqual(multiHost([pg(1), pg(2), pg(3)], 9), [
       {
         ...{ name: 'pg01,pg02,pg03', host: '10.77.0.11', port: 5432, clients: 9 },
@@ -139,7 +139,7 @@ describe('waiting for a cluster', () => {
     const look = (): Promise<string> => Promise.resolve('a primary');
     await assert.rejects(
       waitUntilNothingMissing(look, 0, new AbortController().signal),
-      /not complete after 0 s: still waiting for a primary/,
+      /not healthy after 0 s: still waiting for a primary/,
     );
   });
 });

@@ -30,7 +30,7 @@ test('log lines are read as JSON and as logfmt, and quoted text is not mistaken 
   }
 });
 
-test('lines that pgcm did not log are ignored', () => {
+test('lines that are not in the log format of pgcm are ignored', () => {
   for (const text of [
     '',
     'Killed',
@@ -127,7 +127,7 @@ test('clients are numbered consecutively from 0, across all the hosts they conne
   );
 });
 
-test('the chart has a line for every 100 ms, with the events of that time', () => {
+test('the chart has one line per 100 ms, with the events in that interval', () => {
   const lines = chart([{ title: 'nodes', times: [1_000, 1_010, 1_250] }], { from: 1_000, to: 1_300 }, [
     { at: 1_000, text: 'starts' },
     { at: 1_150, text: 'pause' },

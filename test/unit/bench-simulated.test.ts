@@ -39,7 +39,7 @@ describe('the simulated PgBouncer of the benchmark', () => {
     assert.equal(await kept(), 'running');
   });
 
-  it('discards changes made with SET on RELOAD, like the real PgBouncer', async () => {
+  it('on RELOAD, discards changes made with SET, like the real PgBouncer', async () => {
     await write('10.0.0.1');
     await bouncer.set('server_login_retry', '0.1');
     assert.equal(await bouncer.setting('server_login_retry'), '0.1');

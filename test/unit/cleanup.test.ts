@@ -174,7 +174,7 @@ describe('pgcm cleanup', () => {
     );
   });
 
-  it('refuses while a switchover is running, names this switchover, and changes nothing', async () => {
+  it('changes nothing while a switchover is running, and names that switchover in the error', async () => {
     runDied();
     lock.take(holder, true);
     requests.put(request);
@@ -187,9 +187,9 @@ describe('pgcm cleanup', () => {
     assert.equal((await lock.owner())?.holder?.id, DEAD);
   });
 
-  it('refuses even if the failover lock does not say who holds it', async () => {
+  it('refuses to run while the failover lock is held, even if the holder is unknown', async () => {
     lock.take(undefined, true);
-    await assert.rejects(clean(), /stored no name \(probably of pgsql-cluster-manager/);
+    await assert.rejects(clean(), /unidentified failover \(probably started by pgsql-cluster-manager/);
   });
 
   it('refuses if another switchover takes the lock first', async () => {
@@ -281,7 +281,7 @@ describe('pgcm cleanup', () => {
   }
 
   for (const listed of [[DEAD], []]) {
-    it(`keeps clients paused if every node fails to cancel the move (pending moves reported: ${listed.length})`, async () => {
+    it(`keeps clients paused if no node can cancel the move (pending moves reported: ${listed.length})`, async () => {
       runDied();
       moves = listed;
       const before = [...paused];

@@ -11,7 +11,7 @@ import type { Readable } from 'node:stream';
 import { temporaryFile } from '../support/config.js';
 import { eventually } from '../support/eventually.js';
 
-/** The path of the program. Each test starts it in a separate process. */
+/** The entry point of pgcm, the program under test. Each test starts pgcm in a separate process. */
 const main = fileURLToPath(new URL('../../src/main.js', import.meta.url));
 
 interface Ended {
@@ -154,7 +154,7 @@ describe('the program', () => {
     const template = temporaryFile('[databases]\napp = host={{.Host}}\n');
     const child = start([
       'proxy',
-      // Nothing listens at this address, so the daemon keeps trying.
+      // Nothing listens at this address, so the daemon keeps trying to connect to etcd.
       ...['--etcd-endpoints', 'http://127.0.0.1:1', '--etcd-dial-timeout', '100ms'],
       ...['--pgbouncer-config-template-file', template, '--pgbouncer-config-file', `${template}.ini`],
       ...['--pgbouncer-socket-dir', '/nonexistent', '--http-address', 'off'],

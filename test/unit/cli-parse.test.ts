@@ -133,7 +133,7 @@ describe('the command line', () => {
     assert.deepEqual(problems('--nonsense', 'proxy'), ['--nonsense: no such option']);
   });
 
-  it('never shows a value that may be a password', () => {
+  it('never repeats a possible password in an error message', () => {
     const all = [
       ...problems('proxy', '--pgbouncer-pasword=hunter2'),
       ...problems('proxy', '--pgbouncer-pasword', 'hunter2'),

@@ -159,7 +159,7 @@ describe('wrong input', () => {
 
 describe('a command', () => {
   for (const name of commandNames) {
-    it(`${name} gets the configuration, and pgcm exits with the status that it returns`, async () => {
+    it(`${name} gets the configuration, and its return value becomes the exit status`, async () => {
       let seen: AnyContext | undefined;
       const signal = new AbortController().signal;
       const { status, started } = await pgcm([name, '--log-format', 'json'], {
@@ -194,7 +194,7 @@ describe('a command', () => {
     assert.match(await firstLine(['--log-format', 'logfmt'], false), /^ts=/);
   });
 
-  it('logs that its configuration file was loaded, with a hash and all warnings', async () => {
+  it('logs the path and hash of its configuration file, and all configuration warnings', async () => {
     const path = temporaryFile('log-format = "json"\nlock-timeout = "1s"\npgbouncer-password = "hunter2"');
     const { stderr } = await pgcm(['proxy', '--config-file', path], {
       terminal: true,
@@ -267,7 +267,7 @@ describe('text with control characters', () => {
     }
   });
 
-  it('is unchanged after a program parses the JSON output', async () => {
+  it('survives a round trip through the JSON output', async () => {
     const { stdout } = await pgcm(['status', '--json'], {
       command: ({ stdout: out }) => {
         out.write(`${JSON.stringify({ hostile })}\n`);

@@ -45,7 +45,7 @@ describe('the userlist.txt of PgBouncer', () => {
       primary: () => parseAddress('10.0.0.1'),
       ask: () => {
         asked += 1;
-        // The second query shows that the first update is complete.
+        // Once the proxy asks for the roles a second time, it has finished processing the first answer.
         if (asked === 2) stop.abort();
         return Promise.resolve([]);
       },

@@ -89,7 +89,7 @@ describe('cluster-config', () => {
       assert.equal(patient.operations['start 0s']?.['timeout'], '3601s');
     });
 
-    it(`${tool}: passes only the parameters that the agent needs to work without pgcm supervise`, async () => {
+    it(`${tool}: passes only the parameters pgdata, socket and rebuild to the agent`, async () => {
       const options = { ...playground, 'agent-socket': '/run/other/socket' };
       assert.deepEqual(meaningOf(tool, await rendered(tool, options)).parameters, {
         ...{ pgdata: '/var/lib/postgresql/15/main', socket: '/run/other/socket', rebuild: 'no' },
@@ -124,7 +124,7 @@ describe('cluster-config', () => {
 
   it('pcs: uses only commands that pcs 0.11 and pcs 0.12 understand in the same way', async () => {
     const calls = pcsCalls(await rendered('pcs', playground));
-    // Both versions refuse milliseconds without --force.
+    // Both versions need --force to accept a duration in milliseconds.
     const inMilliseconds = calls.filter((words) => words.some((word) => /=\d+ms$/.test(word)));
     assert.ok(inMilliseconds.length > 0 && inMilliseconds.every((words) => words.includes('--force')));
     // In "resource create", options after "promotable" belong to the clone in one version. In the other version, they

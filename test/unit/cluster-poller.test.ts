@@ -25,8 +25,8 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during a poll, so the next poll follows immediately. It also sets a 30 ms interval, but the
-    // later polls must still be 60 ms apart, because that is how long a poll takes.
+    // This hint arrives during a poll, so the next poll follows immediately. It also sets a 30 ms interval, but each
+    // later pause must still last as long as a poll takes, 60 ms.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));

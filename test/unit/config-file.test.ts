@@ -103,7 +103,7 @@ describe('writing the config file', () => {
     assert.deepEqual(readdirSync(folder).sort(), [busy, 'pgbouncer.ini', ...others].sort());
   });
 
-  it('reports that the new content is in place when the cleanup of temporary files fails', async () => {
+  it('if deleting old temporary files fails, the error says that the config file itself was written', async () => {
     writeFileSync(file, 'old');
     mkdirSync(join(folder, `.pgbouncer.ini.pgcm-${spawnSync('true').pid}-1`));
     const message = /has the right content, but deleting old temporary files beside it failed/;
@@ -149,7 +149,7 @@ describe('writing the config file', () => {
 
   it('keeps the old file after a crash before the rename, and cleans up on the next write', async () => {
     writeFileSync(file, 'old');
-    // writeConfigFile() checks this signal just before the rename.
+    // This fake AbortSignal kills the process when writeConfigFile() checks it, which is just before the rename.
     const writer = writeElsewhere('', "{ get aborted() { process.kill(process.pid, 'SIGKILL'); } }");
     assert.equal(
       writer.signal,
@@ -263,7 +263,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
   });
 });
 
-describe('the databases of an ini file', () => {
+describe('the [databases] entries of a pgbouncer.ini', () => {
   const leads = (ini: string): Record<string, unknown> => {
     const { databases, otherwise, named } = leadsTo(ini, '10.0.0.1');
     return { databases: Object.fromEntries(databases), otherwise, named: [...named] };
@@ -289,7 +289,7 @@ describe('the databases of an ini file', () => {
     });
   });
 
-  it('are reported if their host has no value', () => {
+  it('are listed by withoutHost() if their host= is empty or has an empty item', () => {
     const ini = `[databases]
       a = host= port=5432
       b = host=

@@ -106,7 +106,7 @@ describe('the types of option values', () => {
     refuses(list(port(), { distinct: true }), '1,2,1', /"1" is given twice/);
   });
 
-  it('a text has no control characters, and an error never shows a secret', () => {
+  it('text and secret values must not contain control characters, and errors never show a secret', () => {
     reads(text({ empty: 'allowed' }), '', '');
     reads(text({ empty: 'refused' }), 'ä "quoted" \\', 'ä "quoted" \\');
     refuses(text({ empty: 'refused' }), '', /must not be empty/);

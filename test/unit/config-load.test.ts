@@ -309,7 +309,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('if both a password and a password file are set, the one in the environment overrides the one in the TOML file', async () => {
+  it('the environment overrides the TOML file, even if one sets a password and the other a password file', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',
@@ -325,7 +325,7 @@ describe('password files and TLS files', () => {
     assert.equal(other.config['pgbouncer-password'], 'from-env');
   });
 
-  it('are reported together with other mistakes if they are missing, empty or not in PEM format', async () => {
+  it('a missing, empty or non-PEM file is reported together with the other mistakes', async () => {
     const problems = await problemsOf({
       command: 'supervise',
       flags: {

@@ -259,7 +259,7 @@ describe('the options', () => {
       );
   });
 
-  it('cannot be inserted into a document whose start and end markers are swapped', () => {
+  it('cannot be documented in a file whose options:start and options:end markers are swapped', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });
@@ -288,7 +288,7 @@ describe('show-config', () => {
     const shown = await load();
     const again = await load({ toml: showConfig(shown) });
     assert.deepEqual({ ...again.config, 'config-file': '' }, shown.config);
-    // When the output is used as the configuration file, promote-timeout still defaults to pause-expiry.
+    // When the output of show-config is used as the configuration file, promote-timeout still defaults to pause-expiry.
     const later = await load({
       flags: { 'config-file': temporaryFile(showConfig(shown)), 'pause-expiry': '40s' },
     });
@@ -314,7 +314,7 @@ describe('show-config', () => {
   it('explains each option in a comment: its purpose, its default, the commands that use it, and where it was set', async () => {
     const text = showConfig(await load({ env: { PGCM_LOCK_TIMEOUT: '9s' } }));
     const block = text.split('\n\n').find((part) => part.includes('\nlock-timeout = '));
-    assert.match(block ?? '', /^# How long to wait while another failover/);
+    assert.match(block ?? '', /^# How long to wait for the lock that prevents/);
     assert.match(
       block ?? '',
       /\n# Default: 5s\. Used by failover and cleanup\. Set by the environment\.\nlock-timeout = "9s"$/,

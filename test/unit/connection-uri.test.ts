@@ -49,7 +49,7 @@ describe('the connection URI', () => {
     );
   });
 
-  it('contains the primary address from etcd even if no known member has this address', () => {
+  it('contains the published address of the primary even if no known member has this address', () => {
     assert.match(uri({}, '10.9.9.9'), /^postgresql:\/\/10\.9\.9\.9:5432,10\.77/);
     assert.match(uri({ role: 'replica' }, '10.9.9.9'), /,10\.9\.9\.9:5432\/\?/);
   });

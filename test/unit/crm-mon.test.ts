@@ -73,7 +73,7 @@ describe('the parser for the output of crm_mon', () => {
     assert.equal(parse(unclean).primary.kind, 'none');
   });
 
-  it('lists the existing clones if the configured clone is missing', () => {
+  it('lists the clone resources that Pacemaker has if the configured one is missing', () => {
     refused(healthy, /no clone named other .*msPostgresql.*pacemaker-resource/, 'other');
   });
 
@@ -88,7 +88,7 @@ describe('the parser for the output of crm_mon', () => {
       healthy.replaceAll('orphaned="false"', ''),
       /cannot read the XML that crm_mon printed: @orphaned/,
     );
-    // The XML parser throws an error for the following texts.
+    // The following inputs make the underlying XML library throw.
     refused('<a b="></pacemaker-result>', /cannot read the XML that crm_mon printed/);
     refused('<!DOCTYPE</pacemaker-result>', /cannot read the XML that crm_mon printed/);
   });

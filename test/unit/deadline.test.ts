@@ -17,7 +17,7 @@ describe('runWithDeadline', () => {
     assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
-  it('passes on the error if the callback rejects', async () => {
+  it('propagates the error if the callback rejects', async () => {
     const failure = new Error('broken');
     await assert.rejects(
       runWithDeadline('x', 60_000, live(), () => Promise.reject(failure)),
@@ -66,7 +66,7 @@ describe('runWithDeadline', () => {
     assert.equal(work.mock.callCount(), 0);
   });
 
-  it('passes on the abort reason unchanged if it is a PgcmError', () => {
+  it('propagates the abort reason unchanged if it is a PgcmError', () => {
     const reason = new PgcmError('lock-lost', 'the lock is gone');
     assert.equal(abortError(AbortSignal.abort(reason), 'x'), reason);
     assert.equal(abortError(AbortSignal.abort('other'), 'x').code, 'aborted');
@@ -106,7 +106,7 @@ describe('withEither', () => {
   });
 
   for (const which of [0, 1]) {
-    it(`forwards an abort of signal ${which} to the callback, even if it happened before the call`, async () => {
+    it(`forwards an abort of sources[${which}] to the callback, even if it happened before the call`, async () => {
       const reason = new PgcmError('aborted', 'enough');
       const sources = [new AbortController(), new AbortController()] as const;
       const reasonOf = withEither(sources[0].signal, sources[1].signal, async (on) => {

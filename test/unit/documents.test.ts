@@ -23,7 +23,7 @@ function anchorsOf(name: string): readonly string[] {
   );
 }
 
-/** All links to files and headings of this repository. Each path is relative to the root of the repository. */
+/** A document's links to files and headings in this repository. Each path is relative to the root of the repository. */
 function linksOf(name: string): readonly { readonly file: string; readonly anchor: string }[] {
   const targets = [...textOf(name).matchAll(/\]\(([^)\s]+)\)/g)].map(([, target = '']) => target);
   return targets

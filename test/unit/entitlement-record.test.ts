@@ -23,8 +23,8 @@ const line =
   '"entitled":{"pg01":"0/3000000","pg02":"0/5000028"},"highest":6}';
 
 /**
- * This record in etcd names the primary, and the members that have every acknowledged commit (`entitled`). Before a
- * promotion, a member reserves a new timeline number in the record. This is called a claim.
+ * The entitlement record in etcd names the primary, and the members that have every acknowledged commit (`entitled`).
+ * Before a promotion, a member reserves a new timeline number in the record. This is called a claim.
  */
 describe('the record of who may be promoted', () => {
   it('is one line without spaces, with the fields in a fixed order', () => {

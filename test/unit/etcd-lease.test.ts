@@ -135,7 +135,7 @@ describe('a lease', () => {
     assert.equal(etcd.keepAlives, asked, 'a lost lease must not send more keep-alives');
   });
 
-  it('is revoked when it is released, and does not count as lost', async () => {
+  it('is revoked in etcd by release(), and does not count as lost afterwards', async () => {
     const etcd = new FakeLeases(() => Promise.resolve(2));
     const lease = await Lease.grant(etcd, 2, forever);
     await eventually(() => etcd.keepAlives > 0);

@@ -33,7 +33,7 @@ describe('the view of keys in etcd', () => {
     assert.deepEqual(known(view), []);
   });
 
-  it('keeps a newer value from a watch when an older read arrives', () => {
+  it('does not overwrite the value of a watch event with the result of an older read', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.ok(view.apply([put('a', 9n)]));

@@ -41,7 +41,7 @@ describe('exec', () => {
     assert.equal(getEventListeners(usual.signal, 'abort').length, 0);
   });
 
-  it('decodes a character that arrives in two parts', async () => {
+  it('decodes a UTF-8 character that is split across two chunks of output', async () => {
     const { stdout } = await exec(...sh("printf '\\303'; sleep 0.1; printf '\\244'"), usual);
     assert.equal(stdout, 'ä');
   });
@@ -73,7 +73,7 @@ describe('exec', () => {
     await eventually(() => !isRunning(child));
   });
 
-  it('kills the children of a program that somebody else has killed', async () => {
+  it('kills the orphaned children if a program dies from a signal', async () => {
     const call = exec(...sh(`sleep 1000 & echo $! > ${folder}/orphan; kill -KILL $$`), usual);
     await assert.rejects(call, (error) => hasCode(error, 'unavailable') && /SIGKILL/.test(error.message));
     const child = await pidIn('orphan');

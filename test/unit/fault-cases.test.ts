@@ -20,7 +20,7 @@ describe('the fault cases', () => {
     assert.equal(new Set(allCases.map(({ name }) => name)).size, allCases.length);
   });
 
-  it('allow only documented exit statuses', () => {
+  it('allow only documented exit statuses of pgcm failover', () => {
     for (const one of allCases) {
       const { statuses } = expectationOf(one);
       assert.ok(statuses.length > 0, `the case "${one.name}" must allow at least one exit status`);
@@ -51,7 +51,7 @@ describe('the fault cases', () => {
       );
   });
 
-  it('say where the primary must be after each exit status', () => {
+  it('say which node must be the primary for each exit status of pgcm failover', () => {
     assert.equal(primaryAfter(0, 'pause'), 'target');
     assert.equal(primaryAfter(4, 'pause'), 'old');
     assert.equal(primaryAfter('killed', 'pause'), 'old');
@@ -61,7 +61,7 @@ describe('the fault cases', () => {
 });
 
 describe('npm run test:faults', () => {
-  it('prints a one-line error and exits with status 2 if the regular expression is invalid', () => {
+  it('prints a one-line error and exits with status 2 if its argument is an invalid regular expression', () => {
     const program = fileURLToPath(new URL('../faults/main.js', import.meta.url));
     const { status, stderr } = spawnSync(process.execPath, [program, '--list', '('], { encoding: 'utf8' });
     assert.match(stderr, /^test:faults: '\(' is not a valid pattern: .*\n$/);

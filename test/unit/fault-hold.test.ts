@@ -56,7 +56,7 @@ describe('a switchover step that is blocked by a test', () => {
     end: ['asked', 'answer target'],
   };
   for (const point of ['begin', 'answer', 'end'] as const) {
-    it(`waits at "${point}" while the file exists, and then continues`, async () => {
+    it(`waits at "${point}" until the hold file is removed`, async () => {
       const ended = run(point);
       await eventually(() => held === 1);
       await stays(() => done.join() === before[point].join(), 100);

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { doublePrimaries, primaryPeriods, type Sample } from '../faults/samples.js';
 
-/** A sample shows on which timeline a node accepts writes. There is a sample every 200 ms. Each answer takes 5 ms. */
+/**
+ * Builds the samples of a node that is polled every 200 ms and answers in 5 ms. Each sample has the timeline on which
+ * the node accepts writes, if any.
+ */
 function samples(from: number, ...timelines: readonly (number | undefined)[]): readonly Sample[] {
   return timelines.map((timeline, index) => {
     const asked = from + index * 200;

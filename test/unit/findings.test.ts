@@ -144,7 +144,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'unhealthy', 'pg03', /does not name the broken part/],
     },
     {
-      what: 'a node reports that an unknown component is unhealthy',
+      what: 'a node reports an unhealthy component that the checks do not recognize',
       change: ill([{ part: 'disk', healthy: false, message: 'full' }]),
       finds: ['forbids', 'unhealthy', 'pg03', /disk: full/],
     },
@@ -379,7 +379,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
     },
     {
-      what: 'the only proxy of a PostgreSQL node is gone, so its clients would never reach the new primary',
+      what: 'the only proxy on a PostgreSQL node is gone, so the clients there would never reach the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
       finds: [
         'overridable',
@@ -389,7 +389,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       ],
     },
     {
-      what: 'a proxy of a PostgreSQL node is gone, but another proxy runs on this node now',
+      what: 'a proxy on a PostgreSQL node is gone, but another proxy has replaced it',
       change: (facts) =>
         withInspection(seen('old', 'pg03')(facts), 'pg03', (found) => ({ ...found, proxy: 'app01' })),
       finds: ['notice', 'vanished-proxy', 'old', /not registered now/],
@@ -464,7 +464,7 @@ describe('findings', () => {
     assert.deepEqual(refusing(switchoverFindings(own, options, 'test'), { force: false }), []);
   });
 
-  it('if --to is refused and no other member is a safe target, the finding says what to do next', async () => {
+  it('if neither the member named by --to nor any other is a safe target, the finding says what to do next', async () => {
     const { facts, options } = await healthyFacts();
     const none = sender('pg02', { state: 'catchup' })(facts);
     const [refusal] = switchoverFindings(none, { ...options, to: 'pg03' }, 'test');
@@ -504,7 +504,7 @@ describe('findings', () => {
     }
   });
 
-  it('the finding says when an abandoned lock expires: after 10 s if pgcm took it, after 60 s if pgsql-cluster-manager did', async () => {
+  it('the finding says that an abandoned lock expires after 10 s, or after 60 s if its holder is unknown', async () => {
     const { facts, options } = await healthyFacts();
     const holder = { id: 'other', host: 'ops1', pid: 7, since: '2026-01-01T00:00:00Z' };
     for (const [who, seconds] of [
@@ -556,7 +556,7 @@ describe('findings', () => {
     assert.deepEqual(kinds, ['etcd-silent']);
   });
 
-  it('a node without quorum is reported once, preferably with the message of its cluster manager', async () => {
+  it('a node without quorum is reported only once, in the words of its cluster manager', async () => {
     const { facts, options } = await healthyFacts();
     const obstacle = { kind: 'no-quorum', text: 'etcd has no majority', wayOut: 'start etcd' };
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));

@@ -72,7 +72,7 @@ describe('the metric that counts switchovers', () => {
     await eventually(() => reads === (reads = feed.reads), { every: 100 });
   });
 
-  it('does not count switchovers from before the first scrape, but reports the newest one as the last switchover', async () => {
+  it('does not count switchovers from before the first scrape, but still reports how the latest one ended', async () => {
     feed.add('done');
     feed.add('rolled-back');
     start();

@@ -49,7 +49,8 @@ class FakePauses {
 
 /**
  * The proxy probes the route (the published address of the primary) to see whether the primary accepts clients. If it
- * does not, the proxy pauses its clients. This pause is called a hold.
+ * does not, the proxy pauses its clients. This pause is called a hold. The proxy can also close PgBouncer's connections
+ * to a lost primary. `cuts` records each time it does so.
  */
 describe('a proxy that watches for the loss of the primary', () => {
   let pauses: FakePauses;
@@ -168,14 +169,14 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(cuts, [old]);
   });
 
-  it('keeps the connections to a primary that answers but accepts no clients', async () => {
+  it('keeps the connections open if the primary answers but rejects clients', async () => {
     findings.set(old, { kind: 'rejects', why: 'starting up' });
     await eventually(isHeld);
     await asksAgain(4);
     assert.deepEqual(cuts, []);
   });
 
-  it('closes the connections to the old primary after a new route, even if there was no hold', async () => {
+  it('closes the connections to the old primary when the route changes, even if there was no hold', async () => {
     await restart(60_000, 3_600_000);
     routed(next, 2n);
     await eventually(() => asked.at(-1) === next);
@@ -197,7 +198,8 @@ describe('a proxy that watches for the loss of the primary', () => {
   for (const reason of ['request:1', 'api'] as const) {
     it(`keeps connections in a switchover, but closes them in a later failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
-      // The second switchover begins before the probe of the new primary has ended.
+      // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second one
+      // begins.
       if (reason !== 'api') findings.set(next, 'hangs');
       for (const [address, revision] of [
         [next, 2n],
@@ -329,7 +331,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     const left = (pauses.orders[0]?.endsAt ?? 0) - performance.now();
     assert.ok(
       left <= 400 - 100 + 20,
-      `clients may wait ${left} ms more, although ${performance.now() - begun} ms of hold-timeout (400 ms) have passed`,
+      `the hold lasts another ${left} ms, although ${performance.now() - begun} ms of hold-timeout (400 ms) have passed`,
     );
   });
 
@@ -406,7 +408,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       await restart(60_000);
     });
 
-    it('holds no clients, even after a new route, and logs the missing answer once', async () => {
+    it('holds no clients, even if the route changes, and logs only the first unanswered probe', async () => {
       await asksAgain();
       findings.set(old, { kind: 'gone', why: 'refused' });
       watch.probeNow();

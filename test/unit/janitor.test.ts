@@ -15,9 +15,10 @@ const held = (id: string | undefined): FoundLock => ({
 });
 
 /**
- * A switchover asks the cluster manager (such as Pacemaker) to move the primary. If `pgcm failover` dies, a background
- * task (the janitor) withdraws this move request. pgcm's predecessor, pgsql-cluster-manager, stores no switchover id in
- * the failover lock or in its move requests. These tests call such switchovers and requests "unnamed".
+ * A switchover takes the failover lock in etcd, and asks the cluster manager (such as Pacemaker) to move the primary.
+ * If `pgcm failover` dies, a background task (the janitor) withdraws this move request. pgcm's predecessor,
+ * pgsql-cluster-manager, stores no switchover id in the failover lock or in its move requests. These tests call such
+ * switchovers and requests "unnamed".
  */
 describe('the janitor, which withdraws move requests left behind by dead switchovers', () => {
   let manager: FakeManager;
@@ -79,7 +80,7 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
     assert.deepEqual(manager.requests, ['new']);
   });
 
-  it('waits at least one check after an unnamed switchover releases the lock before withdrawing its request', async () => {
+  it('keeps an unnamed request for at least one more check after the lock is released', async () => {
     owner = held(undefined);
     manager.requests.push(UNNAMED);
     await stays(() => manager.requests.length === 1, 100);

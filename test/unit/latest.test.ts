@@ -6,7 +6,7 @@ import { WakeUp } from '../../src/util/wake-up.js';
 
 const live = (): AbortSignal => new AbortController().signal;
 
-/** A Latest stores one value, and lets readers wait until this value changes. */
+/** The class `Latest` stores one value, and lets readers wait until this value changes. */
 describe('Latest', () => {
   it('wakes every reader after a change, and each reader finds the newest value', async () => {
     const latest = new Latest(1);

@@ -38,7 +38,7 @@ describe('the log', () => {
     assert.match(lines[1] ?? '', /^ts=\S+ level=error event=node\.change\n$/);
   });
 
-  it('adds the fields that were passed to `with()` to every line, each field only once', () => {
+  it('includes the fields from `with()` in every line, without duplicate keys', () => {
     const { lines, log } = capture('json');
     log.with({ id: 'x', part: 'a' }).with({ part: 'b' }).info(events.nodeChange, { id: 'y' });
     assert.equal(lines.join('').match(/"id"/g)?.length, 1);

@@ -139,7 +139,7 @@ describe('the loop that runs PostgreSQL', () => {
     await eventually(() => view === standby);
   };
 
-  it('before a rewind, the member leaves the entitlement record and stops PostgreSQL cleanly', async () => {
+  it('before a rewind, a member removes itself from the entitlement record and stops PostgreSQL cleanly', async () => {
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01']);
     assert.equal(log.of(events.nativeRepaired)[0]?.['why'], 'other WAL');
@@ -191,7 +191,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('follow pg01'));
   });
 
-  it('a member does not interfere when another member has just started its promotion', async () => {
+  it('a member does not interfere when another member has just started to promote itself', async () => {
     store.put({ ...store.record, claim: { member: 'pg03', timeline: 4 }, highest: 4 });
     view = { ...standby, primary: 'lost' };
     loop.wake();
@@ -217,7 +217,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(attempts >= 1 && attempts <= 5, `there were ${attempts} attempts`);
   });
 
-  it('a failure is reported until an attempt succeeds, and is logged once', async () => {
+  it('a failure is logged only once, but stays in the status reports until a retry succeeds', async () => {
     failures.set('start from pg01', new PgcmError('refused', 'the disk is full'));
     view = { ...standby, local: 'stopped' };
     loop.wake();

@@ -186,7 +186,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(host.observer.isSure, true);
       host.etcdHeard = false;
       assert.equal(await host.decides(), 'cut-off');
-      assert.equal(host.observer.isSure, false, 'another member may be the primary');
+      assert.equal(host.observer.isSure, false, 'another member might have become the primary');
       host.allStream = true;
       assert.equal(await host.decides(), 'no-etcd');
       assert.equal(host.observer.isSure, true, 'no other member can be the primary');
@@ -207,7 +207,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('the primary counts as lost if its host is unreachable or reports that it is no longer the primary', async () => {
+    it('the primary counts as lost if its host is unreachable, or if it reports that it has stepped down', async () => {
       host.host = 'silent';
       assert.equal(await host.decides(), 'lost');
       host.isAnswered = true;
@@ -292,7 +292,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('a clock that is off by a day is reported', async () => {
+    it('the standby reports a clock skew of one day, but ignores one of 900 ms', async () => {
       const day = 24 * 3_600_000;
       host.role = { ...standby, clockAhead: day + 12 };
       assert.match(
@@ -314,7 +314,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
     });
 
     // If the member had data before, the directory may be empty only because its disk is not mounted.
-    it('an empty member takes a base backup only if it has never held data from this cluster', async () => {
+    it('an empty data directory is filled from a base backup only if it never held data of this cluster', async () => {
       host.reports({});
       const lost = { systemIdentifier: '7', advice: 'mount it' };
       host.state = { kind: 'empty', lost };

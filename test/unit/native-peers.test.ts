@@ -44,7 +44,7 @@ describe('asking the other members for the newest record', () => {
 });
 
 describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {
-  it('the primary answers each liveness check in its status report, so the answer is gone when that report expires', () => {
+  it('the answer is part of the status report of the primary, and expires with that report', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

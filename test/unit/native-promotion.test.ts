@@ -112,7 +112,7 @@ describe('removing a member from the record of who may be promoted', () => {
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('removing an absent member still rewrites the record, to invalidate delayed writes that would add the member', async () => {
+  it('removing an unlisted member still rewrites the record, to invalidate delayed writes that would add the member', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

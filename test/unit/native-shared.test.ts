@@ -64,7 +64,7 @@ describe('what a member knows from etcd', () => {
     assert.equal(stored?.counter, 5);
   });
 
-  it('an answer that arrives late does not replace a newer record', () => {
+  it('a late answer from etcd does not replace a newer record', () => {
     see({ counter: 6 });
     shared.see({ kind: 'record', record, revision: 1n });
     assert.equal(shared.trusted?.counter, 6);

@@ -213,7 +213,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal((await unhealthy()).length, 3);
   });
 
-  // pgsql-cluster-manager, pgcm's predecessor, needs an exception because it never sends a switchover id.
+  // pgsql-cluster-manager, pgcm's predecessor, is a special case because it never sends a switchover id.
   it('refuses a pause or move without a switchover id, unless pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
@@ -246,7 +246,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(prepared, [mandate]);
   });
 
-  it('also remembers the switchover that moves the primary, because that switchover may have skipped the checkpoint', async () => {
+  it('remembers the switchover that asks to move the primary, in case it skipped the checkpoint', async () => {
     check.owner = { ...mandate, switchover: 'another' };
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
     assert.deepEqual(prepared, []);
@@ -410,7 +410,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('probe: a standby that is asked whether it accepts writes expects to be promoted soon', async () => {
+  it('probe: a standby takes a probe as a sign that it will soon be promoted', async () => {
     await node.probe(0, never);
     assert.equal(expected, 0);
     postgres.found = { ...postgres.found, inRecovery: true };
@@ -428,7 +428,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(
       (await node.probe(700, never)).inRecovery,
       false,
-      'a primary must answer at once, without a wait for a promotion',
+      'a primary must answer at once, without waiting for a promotion',
     );
     assert.equal(waited, 0);
   });

@@ -12,7 +12,7 @@ import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
 
-/** The old primary pg01 is down, and pg02 is the new primary. */
+/** "This node" is the old primary pg01, whose PostgreSQL is down. pg02 is the new primary. */
 describe('automatic rejoin of the old primary after `pgcm failover` has died', () => {
   let owner: FoundLock | undefined;
   let history: FakeHistory;
@@ -94,7 +94,7 @@ describe('automatic rejoin of the old primary after `pgcm failover` has died', (
     await nothingHappens();
   });
 
-  it('is left to the switchover that holds the lock now', async () => {
+  it('does not happen while another switchover holds the failover lock', async () => {
     owner = held('another');
     orphan.serves({ switchover: 'dead' });
     await nothingHappens();

@@ -57,7 +57,7 @@ timeout = "3s"
     assert.match(text, /^# Configuration files of other programs/m);
   });
 
-  it('if none is configured, show-config prints a valid example', async () => {
+  it('has a valid example, which show-config prints if no output is configured', async () => {
     const text = showConfig(await load());
     const example = text.slice(text.indexOf('# [[output]]')).replaceAll(/^# /gm, '');
     assert.deepEqual(Object.keys((parse(example)['output'] as object[])[0] ?? {}).length, 8);
@@ -65,7 +65,7 @@ timeout = "3s"
   });
 
   it('is rejected if it is invalid, and the error names the block and lists every mistake', async () => {
-    assert.match(await wrong('chek = []'), /an \[\[output\]\] block has no key "chek", did you mean check\?/);
+    assert.match(await wrong('chek = []'), /unknown \[\[output\]\] key "chek", did you mean check\?/);
     assert.match(await wrong('mode = 640'), /mode: write the number between quotes/);
     assert.match(await wrong('mode = "0999"'), /mode: "0999" is not three octal digits/);
     assert.match(await wrong('owner = "a b"'), /owner: "a b" is not USER or USER:GROUP/);
@@ -73,7 +73,10 @@ timeout = "3s"
     assert.match(await wrong('check = ["haproxy", "-c"]'), /check: \{file\} is missing, so/);
     assert.match(await wrong('check = ["", "{file}"]'), /check: the name of the program is empty/);
     assert.match(await wrong('reload = ["x", 1]'), /reload: expected text/);
-    assert.match(await wrong('timeout = "0"\nchek = 1'), /no key "chek".*; .*timeout: "0"/);
+    assert.match(
+      await wrong('timeout = "0"\nchek = 1'),
+      /unknown \[\[output\]\] key "chek".*; .*timeout: "0"/,
+    );
     assert.deepEqual(await problemsOf({ toml: '[[output]]\nname = "a"\n[[output]]\nfile = "/x"' }), [
       'FILE:1: output: "a": template is missing; "a": file is missing; number 2: name is missing; ' +
         'number 2: template is missing',

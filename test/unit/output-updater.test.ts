@@ -16,8 +16,11 @@ import { eventually, stays } from '../support/eventually.js';
 const FIRST = '10.77.0.11';
 const SECOND = '10.77.0.12';
 
-/** An output is a file for another program, such as HAProxy. The route is the published address of the primary. */
-describe('an output of the proxy', () => {
+/**
+ * An output is a file that the proxy writes for another program, such as HAProxy. The route is the published address of
+ * the primary.
+ */
+describe('the updater of a proxy output', () => {
   let output: FakeOutput;
   let states: Latest<RouteState>;
   let views: FakeViews;
@@ -50,7 +53,7 @@ describe('an output of the proxy', () => {
     await running;
   });
 
-  it('applies each new route, even if PgBouncer fails', async () => {
+  it('applies each new route, even if PgBouncer fails to apply it', async () => {
     await stays(() => output.attempts === 0, 20);
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => output.applied.length === 1);
@@ -93,7 +96,7 @@ describe('an output of the proxy', () => {
     assert.deepEqual(output.applied, [FIRST]);
   });
 
-  it('aborts a hung command when a newer route arrives', async () => {
+  it('aborts a hung update when a newer route arrives', async () => {
     output.hangs = true;
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => output.attempts === 1);

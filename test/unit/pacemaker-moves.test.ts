@@ -11,7 +11,10 @@ const never = new AbortController().signal;
 const first = '3e0ab1de-7d4c-4e4f-8e0b-000000000001';
 const second = '3e0ab1de-7d4c-4e4f-8e0b-000000000002';
 
-/** Output of Pacemaker 2.1.5 with a ban, two preferences, an expired preference, and a constraint of pgcm. */
+/**
+ * Location constraints as Pacemaker 2.1.5 prints them. An administrator created four: one bans a node, and three prefer
+ * a node (one of these has expired). pgcm created the fifth.
+ */
 const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-constraints.xml'), 'utf8');
 
 /** Simulates how cibadmin reads and changes the constraints in Pacemaker's configuration (CIB). */
@@ -128,7 +131,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     await assert.rejects(moves.cancel(first, never), (e) => hasCode(e, 'conflict'));
     assert.ok(
       looks <= 5,
-      `the constraints were read ${looks} times for 300 ms each, but the wait must end after about 1 s`,
+      `the constraints were read ${looks} times (300 ms per read), but the wait must end after about 1 s`,
     );
   });
 

@@ -119,7 +119,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.deepEqual(obstacles({ mon: failures(failure('pgsql_other_start_0')) }), []);
   });
 
-  it('a blocked instance is reported', () => {
+  it('a blocked instance of the PostgreSQL resource is reported', () => {
     const mon = healthy.replace('role="Promoted" active="true" orphaned="false" blocked="false"', (text) =>
       text.replace('blocked="false"', 'blocked="true"'),
     );
@@ -155,7 +155,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     );
   });
 
-  it('only constraints that may prevent a move of the primary are reported', () => {
+  it('only constraints that could prevent a move of the primary are reported', () => {
     // None of these pins the primary: "a" has a finite score, "b" and "e" are for other resources, "c" names no role,
     // and "d" only keeps PostgreSQL off a quorum-only node.
     const harmless = [

@@ -78,7 +78,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('if pgcm exits during an action, it does not answer, because Pacemaker would count an error as a resource failure', async () => {
+  it('if pgcm exits during an action, it closes the socket silently, because Pacemaker would count an error reply as a resource failure', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);
@@ -86,7 +86,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.deepEqual(await answers, ['', '']);
   });
 
-  it('if the Pacemaker node name differs from member-name, start and promote fail, but monitor and stop work', async () => {
+  it('if the Pacemaker node name differs from member-name, the actions "start" and "promote" fail, but "monitor" and "stop" work', async () => {
     report({});
     for (const action of ['start', 'promote', 'validate-all']) {
       assert.match(await ask(action, 'pg01.example.com'), /^1\n.*set member-name = "pg01.example.com"/);
@@ -96,7 +96,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.equal(stops, 1);
   });
 
-  it('after a restart of pgcm, monitor waits until PostgreSQL has said whether it is the primary', async () => {
+  it('after a restart of pgcm, the action "monitor" waits until PostgreSQL has said whether it is the primary', async () => {
     const silent = { state: 'starting', timeline: 0, isKnown: false } as const;
     observer.unansweredSince = monotonic();
     report(silent);

@@ -45,7 +45,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score({}, { record: undefined }), '-INFINITY');
   });
 
-  it('a primary loses its score at once if it crashes, but keeps it if it is stopped for a switchover', () => {
+  it('a crashed primary gets -INFINITY at once; a primary that is stopped for a switchover keeps its score', () => {
     const died = { member: 'pg01', hasSuccessor: true };
     assert.equal(score({ state: 'stopped' }, died), '-INFINITY');
     assert.equal(score({ state: 'stopped' }, { ...died, comesBack: true }), undefined);
@@ -86,7 +86,7 @@ describe('the initial record, which a new cluster writes to etcd', () => {
     assert.match(why ?? '', /different clusters: pg01 7, pg02 8/);
   });
 
-  it('is not written if cluster-members is incomplete, because an unlisted member might have newer commits', async () => {
+  it('is not written if the option cluster-members omits a member, which might have newer commits', async () => {
     const { why, entitled } = await create({ pg02: {}, pg03: {} }, 'pg02', 3);
     assert.deepEqual(entitled, []);
     assert.match(why ?? '', /cluster-members on pg02 lists 2 members.* clone-max of the resource is 3/);

@@ -14,7 +14,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
-/** The default configuration with these flags. */
+/** Returns the default configuration, overridden by `flags`. */
 async function configWith(flags: Partial<Record<OptionName, string>>): Promise<Config> {
   const entries = Object.entries(flags).map(([name, value]) => [name as OptionName, [value]] as const);
   const { config } = await loadConfig({
@@ -66,7 +66,7 @@ const commands: readonly Case[] = [
     name: 'supervise',
     command: supervise,
     manager: 'patroni',
-    // With Patroni, supervise runs on a host without PostgreSQL, and without a PgBouncer that it could pause.
+    // With Patroni, supervise needs neither a local PostgreSQL nor a local PgBouncer.
     without: new RegExp(
       `^(pacemaker|pgbouncer|replication|sync|agent)-|^proxy-socket$|^max-replica-lag$|^postgres-.*-dir$|${onlyNative.source}`,
     ),

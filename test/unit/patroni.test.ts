@@ -72,7 +72,7 @@ describe('Patroni', () => {
     });
   }
 
-  it('follows a failover, and does not wait for a member that hangs', async () => {
+  it('detects a failover, even if one member hangs', async () => {
     await following(async (attempts) => {
       await eventually(() => primaryIn(attempts.at(-1)) === 'pg01');
       fake.member('pg03').isSilent = true;
@@ -83,7 +83,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('does not report an unreachable leader as gone, because this host may be the one that is cut off', async () => {
+  it('does not report an unreachable leader as gone, because the host running pgcm may be the one that is cut off', async () => {
     await following(async (attempts) => {
       await eventually(() => primaryIn(attempts.at(-1)) === 'pg01');
       fake.member('pg01').isSilent = true;
@@ -123,7 +123,7 @@ describe('Patroni', () => {
         /did not answer with the list of members: members/,
       ],
       ['an incomplete answer', () => 'half', /no member of Patroni gave a valid answer: GET http/],
-      ['an error', () => [502, ''], /status 502/],
+      ['an HTTP error status', () => [502, ''], /status 502/],
       ['no answer', () => 'never', /no answer within 200ms/],
       ['an answer that is too long', () => [200, ' '.repeat(2_000_000)], /more than 1048576 bytes/],
     ];
@@ -149,7 +149,7 @@ describe('Patroni', () => {
       await manager.look(never);
     });
 
-    it('two concurrent calls send the leader a single request for an immediate switchover', async () => {
+    it('two concurrent switchover() calls send the leader a single request for an immediate switchover', async () => {
       const before = Date.now();
       await Promise.all([manager.switchover('pg02', id, never), manager.switchover('pg02', id, never)]);
       const [request, ...others] = fake.changes;
@@ -164,7 +164,7 @@ describe('Patroni', () => {
     });
 
     for (const clock of [-5_000, 5_000]) {
-      it(`schedules the start by the leader's clock (clock skew: ${clock} ms)`, async () => {
+      it(`uses the leader's clock for the start time (clock skew: ${clock} ms)`, async () => {
         fake.clock = clock;
         await manager.switchover('pg02', id, never);
         const [{ body } = { body: {} }] = fake.changes;
@@ -215,7 +215,7 @@ describe('Patroni', () => {
     });
 
     describe('while Patroni runs its checkpoint and the old primary still accepts writes', () => {
-      /** Completes the checkpoint. This variable is set when Patroni begins the switchover. */
+      /** Call this to let Patroni finish its checkpoint. It is assigned when Patroni begins the switchover. */
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
@@ -303,7 +303,7 @@ describe('Patroni', () => {
       assert.deepEqual(await kinds(), []);
     });
 
-    it('reports obstacles in the state, settings and tags of Patroni', async () => {
+    it('reports obstacles caused by the state, settings and tags of Patroni', async () => {
       fake.extra = { pause: true };
       fake.scheduled = { at: '2026-01-01T00:00:00Z', from: 'pg01', to: 'pg03' };
       fake.settings = { synchronous_mode: true, synchronous_mode_strict: true };

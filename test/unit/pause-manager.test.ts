@@ -88,23 +88,24 @@ describe('the pause manager', () => {
     await stays(() => paused().every((p) => p), 1_000);
   });
 
-  it('the expiry of the first pause does not end a second pause', async () => {
+  it('if two pauses overlap, the expiry of the first does not end the second', async () => {
     await pause(1_000, 800);
     await pause(1_000, 10_000);
     await stays(() => paused().every((p) => p), 1_000);
   });
 
-  it('after a restart, ends the pause of the previous process', async () => {
+  it('at startup, ends a pause left behind by the previous pgcm process', async () => {
     life.abort();
     await running;
-    // This is the state after a SIGKILL: PgBouncer stays paused although the connection that paused it is gone.
+    // This is the state after pgcm was killed with SIGKILL: PgBouncer stays paused although the connection that paused
+    // it is gone.
     for (const bouncer of bouncers) bouncer.paused = true;
     live();
     await eventually(() => paused().every((p) => !p));
     assert.equal(log.of(events.pgbouncerLeftoverPause).length, 2);
   });
 
-  it('ends the pause of the previous process even if PgBouncer cannot be reached at first', async () => {
+  it('ends a pause left behind by the previous pgcm process, even if PgBouncer cannot be reached at first', async () => {
     life.abort();
     await running;
     for (const bouncer of bouncers) bouncer.paused = true;
@@ -179,7 +180,7 @@ describe('the pause manager', () => {
     await eventually(async () => (await loginRetry()) === '15');
   });
 
-  it('restores server_login_retry even after a resume without a pause', async () => {
+  it('restores server_login_retry after a resume, even if nothing was paused', async () => {
     await pauses.resume(undefined, 1_000, never);
     await eventually(async () => (await loginRetry()) === '15');
   });
@@ -247,7 +248,7 @@ describe('the pause manager', () => {
     await eventually(() => !pauses.paused);
   });
 
-  it('resumes on the new primary even if some databases are hard-coded to the old primary', async () => {
+  it('resumes after a switchover even if some database entries are hard-coded to the old primary', async () => {
     const fixed = { name: 'pg01_direct', host: old, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -262,7 +263,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause if only a hard-coded database points to the new primary', async () => {
+  it('keeps the pause if the only database entry that points to the new primary is hard-coded', async () => {
     const fixed = { name: 'pg02_direct', host: target, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -283,7 +284,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('waits until a stopped PgBouncer is back and points to the new primary', async () => {
+  it('delays the resume until a stopped PgBouncer is back and points to the new primary', async () => {
     await pause(1_000, 10_000);
     for (const bouncer of bouncers) bouncer.file = () => leading(target);
     await bouncers[0].reload(never);
@@ -331,7 +332,7 @@ describe('the pause manager', () => {
     assert.deepEqual(Object.fromEntries(pauses.expired), { request: 1, api: 0, hold: 0 });
   });
 
-  it('keeps the pause for one reason if a pause for another reason fails', async () => {
+  it('keeps the pause of one switchover if the pause of another switchover fails', async () => {
     await hold('request:a');
     bouncers[0].openTransactions = 1;
     const failed = pauses.hold(
@@ -359,7 +360,7 @@ describe('the pause manager', () => {
     });
   }
 
-  it('warns once about a pause by another program, and takes over when that program resumes PgBouncer', async () => {
+  it('warns once about a pause by another program, and pauses PgBouncer again when that program resumes it', async () => {
     scope = ['app'];
     // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
     await bouncers[0].pause('all', never);
@@ -434,7 +435,8 @@ describe('the pause manager', () => {
         bouncers[1].openTransactions = 1;
         bouncers[1].start();
         await eventually(() => bouncers[1].paused);
-        // The second PgBouncer still waits for a transaction. Meanwhile, the pause manager continues to count clients.
+        // An open transaction blocks PAUSE on the second PgBouncer. The pause manager must keep polling SHOW POOLS
+        // anyway.
         const looks = bouncers[0].count('SHOW POOLS');
         await eventually(() => bouncers[0].count('SHOW POOLS') > looks + 1);
         assert.equal(await release(), 'running');
@@ -513,7 +515,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('does not end the pause of another program when the daemon starts', async () => {
+  it('at startup, does not resume a PgBouncer that another program has paused', async () => {
     life.abort();
     await running;
     bouncers[0].paused = true;

@@ -4,7 +4,7 @@ import { readNative } from '../../playground/clusters/native.js';
 import { parseCrmMon } from '../../playground/clusters/pacemaker.js';
 import { readPatroni } from '../../playground/clusters/patroni.js';
 
-test('the primary is found even if a stopped instance is listed first', () => {
+test('with Pacemaker, the primary is found even if crm_mon lists a stopped instance first', () => {
   const view = parseCrmMon(`<pacemaker-result>
     <summary><current_dc present="true" name="pg03" with_quorum="true"/></summary>
     <nodes><node name="pg01" online="true"/><node name="pg02" online="true"/><node name="pg03" online="false"/></nodes>
@@ -31,7 +31,7 @@ function patroniSays(config: object, ...members: object[]): string {
   return [{ members, scope: 'playground' }, config].map((answer) => `${JSON.stringify(answer)}\n`).join('');
 }
 
-test('with Patroni, only the synchronous standby may be promoted', () => {
+test('with Patroni in synchronous mode, only the synchronous standby may be promoted', () => {
   const members = [
     member('pg01', 'replica', 'streaming'),
     member('pg02', 'leader', 'running'),

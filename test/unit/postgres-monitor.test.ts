@@ -123,7 +123,7 @@ describe('the PostgreSQL monitor', () => {
     );
   });
 
-  it('reports no promotion for a primary that was already running or has only restarted', async () => {
+  it('reports no promotion for a primary that was already running or was merely restarted', async () => {
     await becomes(primary(2));
     assert.equal(watch.promotedSince !== undefined, false);
     await becomes('down');
@@ -131,7 +131,7 @@ describe('the PostgreSQL monitor', () => {
     assert.equal(watch.promotedSince !== undefined, false);
   });
 
-  it('reports a promotion only once PostgreSQL accepts writes', async () => {
+  it('does not report a promotion until PostgreSQL accepts writes', async () => {
     await becomes(standby(1));
     await becomes({ inRecovery: false, timeline: 2, takesWrites: false });
     assert.equal(watch.promotedSince !== undefined, false);

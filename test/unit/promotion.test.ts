@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { run } from '../fakes/switchover-run.js';
 import { FakeCluster, hang } from '../fakes/switchover.js';
 
-/** The target (the standby to promote) accepts writes at once, but its address appears in etcd 100 ms later. */
+/** Simulates a promotion: the new primary accepts writes at once, but its address appears in etcd 100 ms later. */
 function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
   cluster.onMove = () => {
     cluster.primary = 'pg02';
@@ -32,7 +32,7 @@ describe('the wait for the new primary', () => {
     assert.equal(status, 0, message);
     assert.ok(
       performance.now() - started < 1_000,
-      'the switchover must not wait until the first request times out',
+      'the switchover must not wait until the hanging probe times out',
     );
   });
 
@@ -54,7 +54,7 @@ describe('the wait for the new primary', () => {
     assert.deepEqual(resumedEarly, [false, false, false]);
   });
 
-  it('asks the target again if its last answer came long before its address was published', async () => {
+  it('probes the target again if its last answer came long before its address was published', async () => {
     const cluster = new FakeCluster();
     const asked = (): number => cluster.deeds.filter((deed) => deed === 'probe pg02').length;
     let before = 0;
@@ -70,6 +70,6 @@ describe('the wait for the new primary', () => {
     };
     const { status, message } = await run(cluster);
     assert.equal(status, 0, message);
-    assert.ok(asked() > before, 'the target must be asked again after its address was published');
+    assert.ok(asked() > before, 'the target must be probed again after its address was published');
   });
 });

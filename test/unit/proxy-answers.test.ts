@@ -52,7 +52,7 @@ describe('the health checks of a proxy', () => {
     });
   const primary = (): HealthAnswer => answers.primary();
 
-  it('fail until a primary is known, although the proxy runs', async () => {
+  it('fail while the running proxy does not know the primary yet', async () => {
     assert.match(primary().text, /has not read the address of the primary/);
     assert.equal(answers.ready().ok, false);
     await eventually(() => turns > 2);

@@ -7,7 +7,7 @@ import { Tally } from '../../src/util/tally.js';
 
 /**
  * During a hold, the proxy makes its clients wait because it cannot find a primary. A hold ends with a new primary
- * (`route`), with the return of the old primary (`recovered`), or after hold-timeout (`over`).
+ * (`route`), with the return of the old primary (`recovered`), or when `--hold-timeout` expires (`over`).
  */
 describe('the metrics of a hold', () => {
   const state = new Latest<HoldState>({ kind: 'none' });

@@ -21,8 +21,8 @@ const NEW = '10.0.0.2';
 
 /**
  * A switchover writes a pause request to etcd. Later, it sets the request to `release`, which lets clients continue.
- * The request vanishes if the switchover dies. The route is the address of the primary in etcd. A route is verified
- * when every PgBouncer of the proxy uses it.
+ * The request vanishes if the switchover dies. The route is the address of the primary in etcd. A route counts as
+ * "verified" once every PgBouncer of the proxy uses it.
  */
 describe('a proxy during a switchover', () => {
   let routes: FakeRoutes;
@@ -210,7 +210,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(log.of(events.pauseRequestVanished).length, 1);
   });
 
-  it('if the request vanishes and probe-user is not set, stays paused until the pause expires', async () => {
+  it('if the request vanishes and the proxy cannot test the primary for writes, stays paused until the pause expires', async () => {
     await started();
     requests.put(request({ duration: 300 }));
     await acknowledged();
@@ -258,7 +258,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(bouncer.count('RESUME'), 0);
   });
 
-  it('if it starts after the release, lets clients continue only on the new primary', async () => {
+  it('if it starts after the release, stays paused until the new route is verified', async () => {
     bouncer.paused = true;
     requests.put(request({ phase: 'release', release: first + 1n }));
     start();
@@ -311,7 +311,7 @@ describe('a proxy during a switchover', () => {
     await stays(() => written.length === after, 100);
   });
 
-  it('keeps a pause requested through its control socket when a concurrent switchover is aborted', async () => {
+  it('stays paused after an aborted switchover if it was also paused through its control socket', async () => {
     await started();
     const health = await daemon.control.healthCheck(stop.signal);
     assert.deepEqual([health.healthy, health.node], [true, 'app01']);

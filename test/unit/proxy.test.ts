@@ -20,7 +20,10 @@ const FIRST = '10.0.0.1';
 const SECOND = '10.0.0.2';
 const THIRD = '10.0.0.3';
 
-/** The route is the address of the primary, which `pgcm supervise` publishes in etcd. */
+/**
+ * `pgcm supervise` publishes the route (the address of the primary) and the topology (the members and their roles) in
+ * etcd.
+ */
 describe('the proxy', () => {
   let routes: FakeRoutes;
   let config: FakeConfig;
@@ -312,8 +315,8 @@ describe('the proxy', () => {
     start();
     await applied(first);
     routes.tell({ kind: 'route', route: { address: parseAddress(second), revision: 1n }, restored: true });
-    // This route may come from the backup. So the proxy applies it only once the latest topology names the same
-    // primary.
+    // This route could be a stale one from the etcd backup. So the proxy applies it only once the latest topology names
+    // the same primary.
     await stays(() => proxy.published?.address === first, 30);
     newest.set(next);
     await applied(second);
@@ -382,7 +385,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     );
   });
 
-  it('requires just one database to point to the primary if the databases are defined in an %include file', () => {
+  it('requires at least one database to point to the primary if the databases are defined in an %include file', () => {
     assert.equal(findMismatch([database('x', `${SECOND},${FIRST}`)], leads({}), FIRST), undefined);
     assert.match(findMismatch([database('x', SECOND)], leads({}), FIRST) ?? '', /none of its databases/);
   });

@@ -12,7 +12,7 @@ import { eventually, stays } from '../support/eventually.js';
 
 /**
  * What the words in these tests mean:
- * - The route: the address of the primary, as published in etcd.
+ * - The route: the address of the primary in etcd. To publish a promotion is to point the route to the promoted node.
  * - A view: one answer of the cluster manager (Pacemaker, Patroni or pgcm itself), with the state of all members.
  * - The entitlement record: a key in etcd that exists only in a native cluster or with pgcm's own resource agent. It
  *   confirms a promotion by naming the new primary.
@@ -93,7 +93,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.11');
   });
 
-  it('publishes the route again after a restore of etcd, even if the address is the same', async () => {
+  it('publishes the route again after a restore of etcd, even if the restored address is correct', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     routes.tell({ ...routes.reading, restored: true });
@@ -128,7 +128,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.11');
   });
 
-  it('publishes this newly promoted node as soon as the old primary is demoted', async () => {
+  it('on a newly promoted node, publishes the route as soon as the old primary is demoted', async () => {
     routes.put('10.77.0.11');
     const members = [member('pg01', { role: 'unknown' }), member('pg02'), member('pg03')];
     manager.topology = { quorum: true, primary: { kind: 'none', why: 'nobody' }, members };
@@ -226,7 +226,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('keeps a promotion pending if the view that shows this node as primary predates the promotion', async () => {
+  it('does not treat a view from before a promotion as proof that the cluster manager has seen the promotion', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -293,7 +293,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('does not publish an earlier promotion of this node again after the primary has moved elsewhere', async () => {
+  it('on a former primary, does not point the route back to this node', async () => {
     role.promotedSince = monotonic();
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
@@ -321,7 +321,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.11');
   });
 
-  it('asks for another view at once if something changed during the last request', async () => {
+  it('asks for another view at once if hurry() was called while it waited for a view', async () => {
     pollInterval = 600_000;
     const look = manager.see.bind(manager);
     start('pg02');

@@ -37,7 +37,12 @@ describe('what may replace a published topology', () => {
       next('pg01', { primary: lost('pg01') }),
       undefined,
     ],
-    ['the report that the primary is lost', next('pg01', { primary: lost('pg01') }), published, undefined],
+    [
+      'a topology that marks the primary as lost',
+      next('pg01', { primary: lost('pg01') }),
+      published,
+      undefined,
+    ],
     [
       'a newer cluster (higher system identifier)',
       next('pg02', { systemIdentifier: '1000', timeline: 1 }),

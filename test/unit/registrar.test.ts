@@ -95,7 +95,7 @@ describe('the registration of a proxy', () => {
     await eventually(() => error() === '');
   });
 
-  it('batches a route change during a pause with the update that reports the resume', async () => {
+  it('if the route changes during a short pause, publishes the new route and the resume in one update', async () => {
     await paused();
     routed(6n);
     await new Promise((resolve) => setImmediate(resolve));

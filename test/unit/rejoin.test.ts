@@ -204,7 +204,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('prints no commands for a running primary, because the commands would destroy its data', async () => {
+  it('prints no repair commands for a running primary, because they would destroy its data', async () => {
     state = 'primary';
     const outcome = await rejoin.run(order, pass, never);
     assert.ok(outcome.kind === 'refused');
@@ -222,7 +222,7 @@ describe('the rejoin of an old primary as a standby', () => {
       evidence = () => Promise.resolve(proven({ timeline: 9 }));
       const outcome = await rejoin.run(order, pass, never);
       assert.ok(outcome.kind === 'refused');
-      // pgcm failover prints the commands in this form.
+      // Join the commands with &&, as `pgcm failover` does when it prints them.
       assert.throws(() => execFileSync('sh', ['-c', outcome.commands.join(' && ')], { stdio: 'ignore' }));
       assert.deepEqual(await readdir(folder), ['main']);
     } finally {
@@ -264,14 +264,14 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 1);
   });
 
-  it('refuses at once if waiting would not help', async () => {
+  it('refuses at once after a permanent error, such as a missing permission', async () => {
     evidence = () => Promise.reject(new PgcmError('refused', 'permission denied for pg_read_file'));
     const outcome = await rejoin.run({ ...order, timeout: 600_000 }, pass, never);
     assert.ok(outcome.kind === 'refused' && /permission denied/.test(outcome.why));
     assert.equal(manager.rejoined, 0);
   });
 
-  it('retries the start while the cluster manager is busy, and checks the failover lock each time', async () => {
+  it('retries starting PostgreSQL while the cluster manager is busy, and checks the failover lock each time', async () => {
     readmitting('streaming');
     const readmit = manager.rejoin.bind(manager);
     let refusals = 2;
@@ -285,7 +285,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(
       passed,
       4,
-      'the lock must be checked at the start, and again before each of the three requests',
+      'the lock must be checked first, and again before each of the three attempts to start PostgreSQL',
     );
     manager.rejoin = () => Promise.reject(new PgcmError('refused', 'it is not stopped'));
     state = 'down';

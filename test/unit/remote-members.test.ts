@@ -99,7 +99,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     end();
   });
 
-  it('move the primary even if one supervise has stopped, and report it as unreachable', async () => {
+  it('move the primary even if one supervise has stopped, and report that supervise as unreachable', async () => {
     await site.supervises[0]?.kill();
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
@@ -122,7 +122,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role']);
   });
 
-  it('require --force for a switchover if a standby hangs, because it would delay the shutdown of the old primary', async () => {
+  it('require --force for a switchover if a hung standby would delay the shutdown of the old primary', async () => {
     site.patroni.member('pg03').isSilent = true;
     const refused = await site.failover({ healthCheckTimeout: 3_000 });
     assert.equal(refused.outcome, 'refused', refused.message);

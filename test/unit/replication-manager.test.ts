@@ -106,7 +106,7 @@ describe('the replication manager', () => {
     await stays(() => primary.sessions === 0, 300);
   });
 
-  it('reports a promotion once, as soon as the record names this node as the primary and has no claim', async () => {
+  it('calls onConfirmed exactly once when the record names this node as the primary and has no claim', async () => {
     let told = 0;
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
@@ -149,7 +149,7 @@ describe('the replication manager', () => {
     { system: '7', timeline: 4, counter: 1 },
     { system: '8', timeline: 1, counter: 1 },
   ]) {
-    it(`ignores the record if this node has seen a newer one, or one of another cluster: ${JSON.stringify(seen)}`, async () => {
+    it(`ignores the record if this node has seen a newer record, or a record from another cluster: ${JSON.stringify(seen)}`, async () => {
       store.put(confirmed);
       primary.comes('pg02');
       manage({ seen });
@@ -171,7 +171,7 @@ describe('the replication manager', () => {
     assert.ok(store.written.every(({ entitled }) => !entitled.has('pg02')));
   });
 
-  it('rechecks a lost standby in a new session, then removes it from the record, then from the list', async () => {
+  it('verifies in a new session that a standby is gone, then removes the standby from the record, then from the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -284,7 +284,7 @@ describe('the replication manager', () => {
     manage();
     await stays(() => primary.names === '', 300);
     primary.comes('pg02');
-    // The standby connects again, now with a diverged history.
+    // As soon as the barrier names pg02, this standby reconnects with a diverged history.
     primary.onNames = (names) => {
       if (names.includes('pg02')) primary.comes('pg02', diverged);
     };
@@ -338,7 +338,7 @@ describe('the replication manager', () => {
     await entitles();
   });
 
-  it('with sync-mode strict, keeps the barrier when the last standby is gone', async () => {
+  it('with sync-mode strict, sets the barrier when the last standby is gone, and leaves it set', async () => {
     store.put(confirmed);
     primary.set(barrierAround([]));
     primary.comes('pg02');
@@ -357,7 +357,7 @@ describe('the replication manager', () => {
     assert.deepEqual(did.slice(1), ['lock', 'record pg01', 'names ']);
   });
 
-  it('cancels the claim of another member when it writes the record', async () => {
+  it('cancels the claim of another member when writing the record', async () => {
     store.put({ ...confirmed, claim: { member: 'pg02', timeline: 2 }, highest: 2 });
     primary.comes('pg03');
     manage();
@@ -394,7 +394,7 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('cannot change the list once another pgcm supervise process has terminated its session', async () => {
+  it('cannot change the list through a session that another pgcm supervise process has terminated', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();

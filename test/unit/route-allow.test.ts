@@ -22,7 +22,7 @@ describe('the option route-allow, which limits the addresses that clients can be
     }
   });
 
-  it('lets supervise publish only allowed addresses', async () => {
+  it('prevents `pgcm supervise` from publishing an address outside the list', async () => {
     const address = { pg01: '10.77.0.11', pg02: '203.0.113.1' } as const;
     const addresses = new Map(Object.entries(address).map(([name, at]) => [name, parseAddress(at)]));
     const manager: Pick<ClusterManager, 'follow'> = {

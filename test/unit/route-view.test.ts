@@ -55,7 +55,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     );
   });
 
-  it('list no replicas if all standbys are down, or just the primary with replica-fallback=primary', () => {
+  it('list no replicas if all standbys are down (with replica-fallback=primary, they list the primary)', () => {
     const down = changed({ up: false });
     assert.equal(names(viewAt('10.77.0.11', down).replicas), '');
     assert.equal(names(viewAt('10.77.0.11', down, 'primary').replicas), 'pg01');
@@ -64,7 +64,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.deepEqual([replica?.name, replica?.address], ['primary', '10.9.9.9']);
   });
 
-  it('omit a member with an invalid name or address, which is logged only once', () => {
+  it('omit a member with an invalid name or address; the problem is logged only once', () => {
     const bad = topologyOf('pg01');
     const log = new FakeLog();
     const members = bad.members.map((one, at) =>

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { System } from '../../src/setup/system.js';
 
 // `pgcm init` and `pgcm join` run as root, and write into folders of other users. Such a user could plant a symbolic
-// link there, to make root change another file.
+// link there, to trick root into changing an arbitrary file.
 describe('the installer never modifies what a symbolic link points to', () => {
   const system = new System(new AbortController().signal);
   const access = { owner: `${userInfo().uid}:${userInfo().gid}`, mode: 0o644 };
@@ -21,14 +21,14 @@ describe('the installer never modifies what a symbolic link points to', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  it('if the link has the name of the temporary file', async () => {
+  it('if the link has the name of the temporary file that the installer writes first', async () => {
     symlinkSync(secret, `${path}.pgcm-new`);
     assert.equal(await system.write(path, 'new', access), true);
     assert.deepEqual(stateOf(secret), ['secret', 0o600]);
     assert.deepEqual(stateOf(path), ['new', 0o644]);
   });
 
-  it('if the target already has the wanted content', async () => {
+  it('if the linked file already has the content to be written', async () => {
     symlinkSync(secret, path);
     assert.equal(await system.write(path, 'secret', access), false);
     assert.deepEqual(stateOf(secret), ['secret', 0o600]);

@@ -49,7 +49,7 @@ describe('tokens for new hosts', async () => {
     );
   });
 
-  it('a token expires after an hour, and is deleted when the next token is created', async () => {
+  it('a token expires after an hour, and creating a new token deletes the expired one', async () => {
     const token = parseToken(await tokens.create(cert, { kind: 'database', hosts: 5 }, 0));
     await tokens.use(token, host('pg02'), hour);
     await refused(tokens.use(token, host('pg02'), hour + 1), /expired/);

@@ -81,7 +81,7 @@ describe('the code that closes the connections to a lost primary', () => {
     assert.match(String(told()[0]), /^ss .*: cannot be started/);
   });
 
-  it('logs nothing when the daemon stops', async () => {
+  it('logs nothing if the call is aborted, as happens when pgcm shuts down', async () => {
     await install('sleep 10');
     await cutter.cut(address, AbortSignal.timeout(50));
     await cutter.cut(address, AbortSignal.abort());

@@ -45,7 +45,7 @@ describe('the standbys', () => {
     assert.deepEqual(standbys.candidates(all, 0), ['pg03', 'pg02']);
   });
 
-  it('are refused for a wrong address, a wrong slot or a duplicate name (logged once)', () => {
+  it('are refused for a wrong address, a wrong slot or a duplicate name; each refusal is logged once', () => {
     const odd = look(
       sender('pg02', { address: '10.0.0.9' }),
       sender('pg03', { slot: 'pg02' }),

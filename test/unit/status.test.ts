@@ -175,7 +175,7 @@ describe('the status of a healthy cluster', () => {
     assert.deepEqual(await notes(1, {}), []);
   });
 
-  it('explains that failover is blocked when only stopped members may be promoted', async () => {
+  it('explains that failover is blocked if every member in the entitlement record is stopped', async () => {
     const waiting = healthyTopology();
     const manager = {
       ...{ obstacles: [], moves: [] },
@@ -424,7 +424,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual([isWell(status), status.members.length], [false, 3]);
   });
 
-  it('includes only the information from etcd when etcd is down but the nodes answer', async () => {
+  it('lists only what could not be read from etcd, if etcd is down but the nodes answer', async () => {
     const failure = new PgcmError('unavailable', 'etcd: no member answers');
     for (const store of [routes, lock, requests, proxies, history]) store.failure = failure;
     const status = await look();
@@ -453,13 +453,13 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('is not used to report an abort: the command fails instead', async () => {
+  it('is not used to report an interruption (SIGINT): the command fails instead', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });
 });
 
-describe('the history', () => {
+describe('the switchover history', () => {
   it('shows each report with its steps, failures and findings', () => {
     const finding = {
       weight: 'overridable',
@@ -496,7 +496,7 @@ describe('the history', () => {
     assert.ok(text.indexOf('run-9') < text.indexOf('run-8'));
   });
 
-  it('can be printed as JSON. The text output says so if there are no reports', () => {
+  it('can be printed as JSON. If there are no reports, the text output says that there are none', () => {
     const json = JSON.parse(historyJson({ reports: [reportOf('a')], problems: [] })) as {
       reports: unknown[];
     };

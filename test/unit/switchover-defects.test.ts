@@ -7,8 +7,8 @@ import { FakeLog } from '../fakes/log.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
-describe('defects of the older tool pgsql-cluster-manager that pgcm must not repeat', () => {
-  it('each clean-up step has its own deadline, however long the switchover took', async () => {
+describe('pgcm does not repeat the defects of its predecessor, pgsql-cluster-manager', () => {
+  it('each clean-up step has its own deadline, no matter how long the switchover took', async () => {
     const log = new FakeLog();
     const done: string[] = [];
     const undo = (name: string): object => ({
@@ -76,7 +76,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('if the lock is lost during the move, the log says what is left to do, and does not mention Ctrl-C', async () => {
+  it('if the failover lock is lost during the move, the log says what is left to do, and does not mention Ctrl-C', async () => {
     const cluster = new FakeCluster();
     cluster.onMove = () => {
       cluster.lockLost.abort(new PgcmError('lock-lost', 'the lease ended'));
@@ -131,7 +131,7 @@ describe('defects of the older tool pgsql-cluster-manager that pgcm must not rep
     assert.deepEqual(
       primaryAtResume,
       ['pg02', 'pg02', 'pg02'],
-      'clients must continue when the target accepts writes, and not when the published route changes',
+      'clients must stay paused until the target accepts writes, even if the route has already changed',
     );
     assert.deepEqual(cluster.deeds.filter((d) => d.startsWith('resume')).toSorted(), [
       'resume app01 10.77.0.12',

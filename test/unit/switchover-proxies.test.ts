@@ -30,7 +30,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('also pauses a proxy that starts during the pause, and resumes it on the new primary', async () => {
+  it('also pauses a proxy that starts during the pause, and then sends its clients to the new primary', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       cluster.join('app02');
@@ -114,7 +114,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
   });
 
-  it('pauses nodes without a proxy a second time before the move, in case `pgcm supervise` has restarted', async () => {
+  it('if a node has no proxy, repeats the pause before the move, in case `pgcm supervise` restarted', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {
@@ -155,7 +155,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('pauses a node that has a proxy only through that proxy, not through `pgcm supervise`', async () => {
+  it('if a node has a proxy, pauses the node through that proxy and not through `pgcm supervise`', async () => {
     const cluster = new FakeCluster();
     cluster.join('pg03-proxy');
     cluster.inspections.set('pg03', (found) => ({ ...found, proxy: 'pg03-proxy' }));

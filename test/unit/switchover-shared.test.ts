@@ -24,7 +24,8 @@ describe('a switchover in which any supervise process can act for the whole clus
   ];
 
   /**
-   * Simulates a supervise that requests the move and dies before it can answer. The target is promoted a little later.
+   * Simulates a supervise process that requests the move and dies before it can answer. The target is promoted a little
+   * later.
    */
   const diesHalfWay = (speaker: string, next: () => Promise<void>): void => {
     let isDead = false;

@@ -20,7 +20,7 @@ describe('a switchover with problems', () => {
     query: 'SELECT 1',
   };
 
-  it('refuses because of an open transaction, unless --terminate-blockers or --force is set', async () => {
+  it('is refused if a transaction has been open too long, unless --terminate-blockers or --force is set', async () => {
     const cluster = new FakeCluster();
     cluster.transactions = [blocker];
     const refused = await run(cluster);
@@ -42,7 +42,7 @@ describe('a switchover with problems', () => {
     assert.match(text, /\nTo move the primary anyway, use --force\.\n$/);
   });
 
-  it('does not need --force for the first switchover of a cluster, and says how long clients may wait', async () => {
+  it('does not need --force for the first switchover of a cluster, and states the maximum wait for clients', async () => {
     const cluster = new FakeCluster();
     cluster.earlier = [];
     const first = await run(cluster);
@@ -160,7 +160,7 @@ describe('a switchover with problems', () => {
     });
   }
 
-  it('lets the clients continue if pausing fails on one host while it is still in progress on another', async () => {
+  it('resumes all clients if one host fails to pause while another is still pausing', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', fail('refused', 'PgBouncer has refused'));
     cluster.faults.set('pause pg02', () => delay(20));

@@ -71,7 +71,7 @@ describe('a switchover', () => {
     assert.deepEqual(order(cluster), ['health']);
   });
 
-  it('names the most common cause if PostgreSQL is down on a node', async () => {
+  it('suggests the most likely cause when it finds PostgreSQL down on a node', async () => {
     const cluster = new FakeCluster();
     cluster.illness.set('pg01', { part: 'postgres', healthy: false, message: 'connect ENOENT' });
     const outcome = await run(cluster);
@@ -145,7 +145,7 @@ describe('a switchover', () => {
   });
 
   for (const dead of ['pg01', 'pg02']) {
-    it(`clears the completed move request through another node if ${dead} does not answer`, async () => {
+    it(`asks another node to clean up after the move if ${dead} does not answer`, async () => {
       const cluster = new FakeCluster();
       cluster.faults.set(`unmigrate via ${dead}`, hang);
       const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -187,7 +187,7 @@ describe('a switchover', () => {
     );
   });
 
-  it('pauses no clients if no primary is published, and says what to check', async () => {
+  it('stops before the pause if etcd has no route, and says what to check', async () => {
     const cluster = new FakeCluster();
     cluster.routes.remove();
     const outcome = await run(cluster);

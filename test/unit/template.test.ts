@@ -60,7 +60,7 @@ describe('a template', () => {
     assert.equal(render('{{.Host}} {{Host}}', `a&b<c>"'=`), `a&b<c>"'= a&b<c>"'=`);
   });
 
-  it('supports trim markers and comments of Go templates', () => {
+  it('supports Go-style trim markers and comments', () => {
     assert.equal(render('a=  \n {{- .Host -}}  \n b'), 'a=10.0.0.1b');
     assert.equal(render('a\n{{/* {{.Other}} \n }} */}}\nb{{.Host}}'), 'a\n\nb10.0.0.1');
     assert.equal(render('a\n{{- /* c */ -}}\nb{{.Host}}'), 'ab10.0.0.1');
@@ -73,7 +73,7 @@ describe('a template', () => {
     assert.equal(render(text), 'yes 10.0.0.1\nyes\n');
   });
 
-  it('can use the standbys, the members and the cluster', () => {
+  it('has placeholders for the standbys, the members and the cluster', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg01'));
     const whole = (text: string, of = view): string => compileTemplate(text, 'file').render(of);
     assert.equal(
@@ -97,7 +97,7 @@ describe('a template', () => {
     assert.equal(whole('{{#each Members}}{{#if Healthy}}{{Name}} {{/if}}{{/each}}'), 'pg01 pg02 pg03 ');
   });
 
-  it('lets a backslash escape {{', () => {
+  it('treats {{ after a backslash as literal text', () => {
     assert.equal(render('\\{{Host}} {{Host}}'), '{{Host}} 10.0.0.1');
   });
 
@@ -114,13 +114,13 @@ describe('a template', () => {
     ['an unknown name in an else if', '{{#if Host}}\n{{else if Foo}}\n{{/if}}', '2:11', /"Foo"/],
     ['a name that every JavaScript object has', '{{.Host}} {{constructor}}', '1:13', /"constructor"/],
     [
-      'a value that may be missing',
+      'an optional value outside #if',
       'x\n{{Host}} {{Sync.Address}}',
       '2:12',
       /Sync may be missing: put this placeholder between {{#if Sync}}/,
     ],
     [
-      'a lag that may be unknown',
+      '{{Lag}} outside #if Lag',
       '{{#each Standbys}}{{Lag}}{{/each}}',
       '1:21',
       /Lag may be missing: .*{{#if Lag}}/,
@@ -141,18 +141,18 @@ describe('a template', () => {
       'a member in place of its address',
       '{{Host}}{{#if Sync}}{{Sync}}{{/if}}',
       '1:23',
-      /no text of its own: use Sync.Name/,
+      /is an object: use Sync.Name/,
     ],
-    ['a list as text', '{{Replicas}}', '1:3', /Replicas is a list/],
+    ['a placeholder that prints a list', '{{Replicas}}', '1:3', /Replicas is a list/],
     [
       'an unknown field of a member',
       '{{#each Members}}{{Adress}}{{/each}}',
       '1:20',
       /here; use one of Name, Address/,
     ],
-    ['a field of the address', '{{.Host.Name}}', '1:4', /"Host\.Name"/],
+    ['a field access on a string', '{{.Host.Name}}', '1:4', /"Host\.Name"/],
     ['../ at the top level', '{{../Host}}', '1:3', /"\.\.\/Host"/],
-    ['the root object as text', '{{this}}', '1:3', /"this"/],
+    ['a placeholder that prints the root object', '{{this}}', '1:3', /"this"/],
     ['a helper', '{{lookup Host 1}}', '1:1', /lookup cannot have arguments/],
     ['an unknown helper', '{{Host}}\n{{upper Host}}', '2:1', /upper cannot have arguments/],
     ['a string literal', '{{"Host"}}', '1:1', /does not support the expression/],

@@ -63,7 +63,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.deepEqual([output.isCurrent(FIRST), output.isCurrent(SECOND)], [true, false]);
   });
 
-  it('neither writes nor reloads if nothing has changed, even after a restart', async () => {
+  it('neither writes nor reloads if nothing has changed, even after pgcm restarts', async () => {
     const [check, reload] = [[program('check'), '{file}'], [program('reload')]];
     await open({ check, reload }).apply(FIRST, never);
     const { ino } = statSync(file);
@@ -72,7 +72,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.deepEqual([lines('check').length, lines('reload').length], [1, 1]);
   });
 
-  it('keeps the last good file while the check fails, and says why', async () => {
+  it('keeps the last good file if the check command rejects the new one, and reports the error', async () => {
     const check = [
       program('check', 'grep -q 10.0.0.2 "$1" && { echo "$1:1 is bad" >&2; exit 3; }; exit 0'),
       '{file}',
@@ -94,14 +94,14 @@ describe('a configuration file that pgcm generates from a template (an output)',
     );
   });
 
-  it('keeps the last good file when the check hangs', async () => {
+  it('keeps the last good file when the check command hangs', async () => {
     const output = open({ check: [program('check', 'sleep 60'), '{file}'], timeout: 100 });
     writeFileSync(file, 'old');
     await assert.rejects(output.apply(FIRST, never), (error) => hasCode(error, 'timed-out'));
     assert.equal(read(), 'old');
   });
 
-  it('retries a failed reload, even after a restart', async () => {
+  it('retries a failed reload, even after pgcm restarts', async () => {
     const reload = [program('reload', `test -e ${join('$(dirname "$0")', 'up')}`)];
     const output = open({ reload });
     await assert.rejects(output.apply(FIRST, never), /reload\.sh: exit status 1/);
@@ -142,7 +142,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.equal((await output.apply(FIRST, never)).outcome, 'unchanged');
   });
 
-  it('finds users and groups by name', async () => {
+  it('accepts user and group names in the `owner` setting', async () => {
     if (process.getuid?.() !== 0) return;
     const output = open({ owner: 'nobody:nogroup' });
     await output.apply(FIRST, never);

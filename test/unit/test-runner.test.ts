@@ -5,7 +5,10 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-/** The types of the test runner. The runner is plain JavaScript, because it runs before anything is compiled. */
+/**
+ * Type declarations for the test runner in scripts/test. The runner is plain JavaScript, because it runs before
+ * anything is compiled.
+ */
 interface Runner {
   readonly runTestFile: (options: {
     readonly command: readonly string[];
@@ -71,7 +74,7 @@ async function run(source: string, { timeoutMs = 60_000, pattern = '', interrupt
     timeoutMs,
     mayBeEmpty: pattern !== '',
     signal: controller.signal,
-    // NODE_TEST_CONTEXT must be unset. Otherwise these tests would report to the outer `node --test`.
+    // NODE_TEST_CONTEXT must be unset. Otherwise the child process would report its results to the outer `node --test`.
     environment: { ...process.env, NODE_TEST_CONTEXT: undefined },
     print: (text) => {
       printed += text;
@@ -142,7 +145,7 @@ test('a file fails if it leaves processes running, and these processes are kille
   assert.deepEqual(result.complaints, ['left processes running, which were then killed']);
 });
 
-test('tests that do not match the pattern do not count as skipped', async () => {
+test('tests that are filtered out by --test-name-pattern do not count as skipped', async () => {
   const source = `test('wanted', () => {}); describe('suite', () => { it('other', () => {}); });`;
   const { passed, failed, skipped, complaints } = await run(source, { pattern: 'wanted' });
   assert.deepEqual(
@@ -152,7 +155,7 @@ test('tests that do not match the pattern do not count as skipped', async () => 
   assert.deepEqual((await run(source, { pattern: 'nothing' })).complaints, []);
 });
 
-test('without arguments the quick tests run, and `all` runs everything', () => {
+test('`npm test` runs the quick tests by default, and everything with the argument `all`', () => {
   const quick = parseTestArguments([]);
   assert.deepEqual(quick.parts, ['lint', 'unit', 'model', 'contract', 'acceptance']);
   assert.equal(quick.isQuick, true);
@@ -162,7 +165,7 @@ test('without arguments the quick tests run, and `all` runs everything', () => {
   assert.ok(!parseTestArguments(['contract']).isQuick);
 });
 
-test('a pattern alone selects tests of all kinds, on the current Node.js version only', () => {
+test('with only a name pattern, `npm test` runs matching tests of every kind, but not on other Node.js versions', () => {
   const parts = (...args: readonly string[]): readonly string[] => parseTestArguments(args).parts;
   assert.deepEqual(parts('switchover'), ['unit', 'model', 'contract', 'acceptance']);
   assert.deepEqual(parts('node', 'unit', 'deadline'), ['unit', 'node']);

@@ -81,7 +81,7 @@ describe('the publisher of the topology', () => {
   const see = (wanted: Wanted, topology: Topology = healthyTopology()): void =>
     publisher.observe({ topology, wanted });
 
-  it('on the primary, publishes the topology at first and then only when it changes', async () => {
+  it('on the primary, publishes the topology once, and after that only when it changes', async () => {
     see(primary('pg01'));
     await eventually(() => topologies.current !== undefined);
     const view = topologies.current;
@@ -187,7 +187,7 @@ describe('the publisher of the topology', () => {
     assert.equal(writes, 0);
   });
 
-  it("on a standby's node, waits before it marks the primary as lost, then publishes the new primary", async () => {
+  it("on a standby's node, marks the primary as lost only after a delay, and later publishes the new primary", async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg03';
     see(primary('pg01'));
@@ -212,7 +212,7 @@ describe('the publisher of the topology', () => {
     }
   });
 
-  it('keeps a new primary marked as up even if the cluster manager has not noticed it yet', async () => {
+  it('keeps a new primary marked as up even if the cluster manager has not noticed the promotion yet', async () => {
     topologies.put(topologyOf('pg01'));
     local = 'pg03';
     see(primary('pg01'));

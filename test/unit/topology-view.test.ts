@@ -57,7 +57,7 @@ describe('the published address of a member', () => {
   const addresses = ({ members }: PublishedTopology): readonly string[] =>
     members.map(({ address }) => address);
 
-  it('stays in etcd even if a restarted supervise does not know it yet', () => {
+  it('stays in etcd even if pgcm supervise has just restarted and does not know the address yet', () => {
     const before = view((member) => `10.0.0.${member.slice(-1)}`);
     assert.deepEqual(addresses(view(() => undefined, before)), ['10.0.0.1', '10.0.0.2', '10.0.0.3']);
     assert.deepEqual(addresses(view(() => '10.0.0.9', before)), ['10.0.0.9', '10.0.0.9', '10.0.0.9']);

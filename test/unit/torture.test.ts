@@ -74,7 +74,7 @@ test('with --cluster native (pgcm runs PostgreSQL), there is no fencing and no r
   assert.throws(() => parseOptions(['--cluster', 'other']), /is not one of pacemaker, native/);
 });
 
-test('some kinds of faults need a certain cluster manager', () => {
+test('some kinds of faults are specific to one cluster manager', () => {
   assert.deepEqual(
     faultKinds.filter((kind) => !kindsWith('native').includes(kind)),
     ['kill pacemakerd', 'kill corosync', 'stop pacemakerd', 'stop corosync'],
@@ -94,7 +94,7 @@ test('a fault that found nothing to break is retried in the next storm, unless i
     assert.ok(others.includes('kill checkpointer'), `with seed ${seed}, the fault was not retried`);
     assert.ok(
       !others.includes('move'),
-      `with seed ${seed}, an opener was retried in the middle of a storm, but it needs a healthy cluster`,
+      `with seed ${seed}, a fault that needs a healthy cluster was retried in the middle of a storm`,
     );
   }
 });
@@ -108,7 +108,7 @@ test('an acknowledged row that is missing counts as lost', () => {
   );
 });
 
-test('a normal change of the primary is not a split brain, even if an acknowledgement arrives late', () => {
+test('a normal failover is not a split brain, even if an acknowledgement arrives late', () => {
   assert.deepEqual(conflicts([ack(1, 1, 'a', 0), ack(2, 2, 'b', 100), ack(3, 3, 'a', 200)]), []);
   assert.deepEqual(conflicts([ack(1, 1, 'a', 0, 150), ack(2, 2, 'b', 100, 105)]), []);
 });

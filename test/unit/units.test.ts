@@ -18,7 +18,7 @@ for (const name of ['proxy', 'supervise'] as const) {
       assert.deepEqual(invocation.problems, []);
     });
 
-    it('mentions only options that exist', () => {
+    it('mentions only existing pgcm options in its comments', () => {
       const comments = unit.match(/^#.*/gm)?.join('\n') ?? '';
       const named = comments.match(/\b[a-z]+(-[a-z]+)+\b/g) ?? [];
       const unknown = named.filter((word) => !isOptionName(word) && word !== 'pgcm-proxy');

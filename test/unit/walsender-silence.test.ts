@@ -21,7 +21,7 @@ const look = (parts: Partial<Walsender> = {}, statusInterval = 1_000, flushed = 
   walsenders: [{ ...walsender, ...parts }],
 });
 
-/** Checks every 100 ms. Returns the time at which a silent walsender is reported. */
+/** Polls the walsender every 100 ms of simulated time. Returns the time at which it is first reported as silent. */
 function silentAfter(lookAt: (ms: number) => ReplicationLook, until = 10_000): number | undefined {
   const silence = new WalsenderSilence();
   for (let ms = 0; ms <= until; ms += 100) if (silence.update(lookAt(ms), 5_000 + ms).size > 0) return ms;
@@ -37,7 +37,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is not reported while its standby replies, however far the standby is behind', () => {
+  it('is not reported while its standby replies, even if the standby lags far behind', () => {
     assert.equal(
       silentAfter((ms) => look({ reply: String(Math.floor(ms / 1_000)) })),
       undefined,
@@ -60,7 +60,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('gets 1.5 s for its standby to acknowledge new WAL, however old the last reply is', () => {
+  it('gets 1.5 s for its standby to acknowledge new WAL, even if the last reply was long ago', () => {
     const after = (ms: number): ReplicationLook => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);
   });

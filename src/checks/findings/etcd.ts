@@ -11,8 +11,8 @@ import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../ob
 import { forbids, notice } from './finding.js';
 
 /**
- * Reports the values that etcd did not return. A switchover needs three of them: the route (the published address of
- * the primary), the list of proxies and the failover lock. The other values are optional.
+ * Returns a finding for each value that could not be read from etcd. A switchover requires three values: the route (the
+ * published address of the primary), the list of proxies and the failover lock. The other values are optional.
  */
 export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   const needed = silentInEtcd(facts, ['route', 'proxies', 'lock']);
@@ -23,7 +23,7 @@ export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-/** Checks that the address in etcd, to which clients are sent, belongs to the primary. */
+/** Checks that the route in etcd points to the primary. */
 export function routeFindings(facts: Facts): readonly Finding[] {
   const reading = valueOf(facts.route);
   if (reading === undefined) return [];
@@ -47,7 +47,7 @@ export function routeFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-/** @param ownId the id of the switchover that runs this check. A lock that it holds itself is not reported. */
+/** Returns a finding if another switchover holds the failover lock. `ownId` is the id of the calling switchover. */
 export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[] {
   const found = valueOf(lock);
   if (found === undefined || found.holder?.id === ownId) return [];
@@ -60,7 +60,7 @@ export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[]
 
 export function describeHolder({ holder, key }: FoundLock): string {
   return holder === undefined
-    ? `a failover that stored no name (probably of pgsql-cluster-manager, key ${key})`
+    ? `an unidentified failover (probably started by pgsql-cluster-manager, key ${key})`
     : `switchover ${holder.id} (on ${holder.host}, pid ${holder.pid}, since ${holder.since})`;
 }
 
@@ -91,7 +91,8 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
 const LAST = 10;
 
 /**
- * How long clients waited in the last switchovers. Returns undefined if there is no suitable report.
+ * Estimates how long clients will be paused, based on the most recent switchovers. Returns undefined if there is no
+ * suitable report.
  * @param reports newest first
  */
 export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPause | undefined {

@@ -2,8 +2,8 @@ import { oneLine } from '../../domain/one-line.js';
 import type { Finding } from '../../domain/switchover.js';
 
 /**
- * Creates a finding: a problem or notice that a check reports. `subject` is the node, member or proxy, or empty for the
- * whole cluster. `wayOut` tells the administrator how to fix the problem.
+ * Creates a finding: a problem or notice that a check reports. `subject` names the affected node, member or proxy. It
+ * is empty if the finding concerns the whole cluster. `wayOut` tells the administrator how to fix the problem.
  */
 type Maker = (kind: string, subject: string, text: string, wayOut: string) => Finding;
 
@@ -11,13 +11,13 @@ const maker =
   (weight: Finding['weight']): Maker =>
   (kind, subject, text, wayOut) => ({ weight, kind, subject, text, wayOut });
 
-/** A switchover is not safe or not possible now. No option overrides this finding. */
+/** Creates a finding that blocks a switchover as unsafe or impossible. No option overrides it. */
 export const forbids = maker('forbids');
 
-/** Clients could wait long or see errors. --force overrides this finding. */
+/** Creates a finding that blocks a switchover because clients could stall or see errors. --force overrides it. */
 export const overridable = maker('overridable');
 
-/** This finding is for information only. */
+/** Creates a finding that is for information only. */
 export const notice = maker('notice');
 
 /**
@@ -30,8 +30,8 @@ export function describeFinding({ subject, text, wayOut }: Finding): string {
 }
 
 /**
- * @param forced whether --force was given. With --force, an overridable finding is shown without `wayOut`, because the
- * finding does not stop the switchover.
+ * Like `describeFinding`, but the line starts with the finding's severity (`weight`). If --force was given (`forced`),
+ * an overridable finding does not block the switchover, so it is shown without `wayOut`.
  */
 export function describeWeighed(finding: Finding, forced: boolean): string {
   return forced && finding.weight === 'overridable'

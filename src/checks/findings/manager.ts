@@ -65,7 +65,8 @@ export function obstaclesOf({ nodes }: Facts): readonly Obstacle[] {
 }
 
 /**
- * pgcm can move the primary only if it can reach the failover API, served by `pgcm supervise`, on the primary's node.
+ * Reports a problem if the failover API (`pgcm supervise`) on the primary's node is unreachable. pgcm needs this API to
+ * move the primary.
  */
 export function primaryApiFindings(facts: Facts): readonly Finding[] {
   const [one, another] = primariesOf(facts);
@@ -76,7 +77,7 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
       'no-endpoint',
       one,
       text,
-      'start its pgcm supervise, or add its endpoint to failover-api-endpoints',
+      'start pgcm supervise on this member, or add its endpoint to failover-api-endpoints',
     ),
   ];
 }

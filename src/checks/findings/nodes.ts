@@ -14,9 +14,9 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can go ahead although this node is unhealthy. The node must be a standby that `pgcm supervise`
- * monitors from another host, and PostgreSQL must be its only broken part. pgcm pauses no clients on such a node, and
- * never chooses such a standby as the new primary.
+ * Whether a switchover can go ahead although this node is unhealthy. This is true for a standby that `pgcm supervise`
+ * monitors from another host, if PostgreSQL is the only component that fails the health check. It is safe because pgcm
+ * pauses no clients on such a node, and never chooses such a standby as the new primary.
  */
 function isUnneeded({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
   if (api.isShared !== true || primariesOf(facts).includes(name)) return false;
@@ -31,7 +31,7 @@ function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly
   if (!senders.some((sender) => sender.name === name)) {
     return [notice('standby-down', name, `this standby does not work: ${why}`, 'repair this standby')];
   }
-  // When the old primary stops, it waits for every standby that seems to be connected.
+  // During its shutdown, the old primary waits until every connected standby has confirmed the last WAL.
   const text = `this standby is connected to the primary, but does not answer: ${why}. If this standby hangs, a failover makes clients wait for the whole wal_sender_timeout of the primary`;
   return [overridable('standby-down', name, text, 'repair this standby, or stop it')];
 }
@@ -43,7 +43,7 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // `unreachable` means that a retry may help: after a restart, `pgcm supervise` is back within a second.
+    // The finding `unreachable` means that a retry may help. A restart of `pgcm supervise` takes a second at most.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
@@ -71,7 +71,8 @@ function health(node: NodeFacts): readonly Finding[] {
       );
     }
     if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message));
-    if (part !== 'pgbouncer') return forbids('unhealthy', subject, text, `repair this part; ${seeLog}`);
+    if (part !== 'pgbouncer')
+      return forbids('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
     // Only the clients of this PgBouncer are affected.
     return overridable('bouncer-silent', subject, text, 'start PgBouncer on this node');
   });
@@ -89,7 +90,7 @@ function inspection(node: NodeFacts): readonly Finding[] {
   if (node.inspection.kind === 'answer') {
     return node.inspection.value.problems.map((text) => notice('not-known', subject, text, ''));
   }
-  // `health` has already reported that the health check failed.
+  // If the health check failed too, `health()` has already reported this node.
   if (node.inspection.kind === 'not-asked' || node.health.kind === 'failure') return [];
   const { error, why } = node.inspection;
   const old = 'the program that answers on this node is too old: install the current pgcm supervise';

@@ -6,8 +6,8 @@ import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
 import { forbids, notice, overridable } from './finding.js';
 
 /**
- * @param isLeftover whether the switchover with this id has ended. No proxy should be paused for a switchover that has
- * ended.
+ * Reports proxies that have an outdated route, find no primary, or cannot reach their PgBouncer. `isLeftover` returns
+ * whether the switchover with the given id has ended.
  */
 export function proxyFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const listing = valueOf(facts.proxies);
@@ -108,8 +108,8 @@ function settings(
 
 /**
  * Reports proxies whose registration in etcd has disappeared, usually because they are down. On an application host, a
- * switchover cannot pause the clients of such a proxy. On a Postgres node, supervise pauses these clients, but nothing
- * sends them to the new primary.
+ * switchover cannot pause the clients of such a proxy. On a Postgres node, `pgcm supervise` pauses these clients, but
+ * nothing sends them to the new primary.
  */
 export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
@@ -138,7 +138,7 @@ export function vanishedProxies({ proxies, seen }: Facts): readonly SeenProxy[] 
   return (valueOf(seen) ?? []).filter(({ id }) => !registered.has(id));
 }
 
-/** The host name without the domain. The cluster manager may know a node with or without its domain. */
+/** The host name without the domain. The cluster manager may use short or fully qualified node names. */
 function shortName(host: string): string {
   return host.split('.')[0]?.toLowerCase() ?? '';
 }
@@ -158,7 +158,7 @@ function nodesWithoutProxy(facts: Facts): readonly {
 
 /**
  * Reports what a finished switchover has left behind: its pause request in etcd, and proxies that are still paused.
- * @param isLeftover whether the switchover with this id should have ended its pauses
+ * @param isLeftover returns whether the switchover with the given id has ended
  */
 export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const request = valueOf(facts.request);

@@ -8,7 +8,7 @@ import { forbids } from './finding.js';
 export interface TargetOptions {
   /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
   readonly to: string | undefined;
-  /** The largest replication lag that the new primary may have, in bytes. */
+  /** A standby that lags by more than this many bytes cannot be the target. */
   readonly maxLag: number;
 }
 
@@ -116,7 +116,8 @@ function asStandby(
 ): Problems {
   const address = addressOf(facts, name);
   const named = primary?.senders.filter((sender) => sender.name === name) ?? [];
-  // The name alone does not identify the standby: a copied configuration may contain the name of another node.
+  // The application_name alone does not identify the standby: a copied configuration may contain the name of another
+  // node.
   const sender = named.find(
     (s) => address === undefined || s.address === undefined || isSameHost(s.address, address),
   );
@@ -170,8 +171,8 @@ function asNode(name: string, primary: PostgresInspection | undefined, facts: Fa
 }
 
 /**
- * When the old primary stops, it waits for every walsender. A stale walsender, whose standby no longer answers, delays
- * the stop by up to a minute.
+ * Returns a finding for each stale walsender, such as one whose standby no longer answers. The old primary waits for
+ * every walsender when it shuts down, so a stale one delays the shutdown by up to a minute.
  */
 function staleSenders({ senders }: PostgresInspection): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {

@@ -33,10 +33,11 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 }
 
 /**
- * If pgcm cannot log in to PostgreSQL, it cannot run CHECKPOINT before the pause. So clients wait for a longer shutdown
- * checkpoint. Its size is roughly the amount of WAL written since the previous checkpoint. Writing 1 GB took 1.4 s on a
- * fast disk, and takes about ten seconds on a slow disk. Most clients tolerate such a wait. Above 1 GB of WAL, the wait
- * might be too long, so the switchover needs --force.
+ * The largest shutdown checkpoint, in bytes, that a switchover accepts without --force. This limit applies if pgcm
+ * cannot log in to PostgreSQL, and so cannot run CHECKPOINT before the pause. Clients then wait while the shutdown
+ * checkpoint writes all dirty pages. pgcm estimates their size from the WAL written since the previous checkpoint.
+ * Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most clients tolerate such a
+ * wait.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 
@@ -51,7 +52,7 @@ function withoutRole(
       : `, up to ${formatSize(Math.ceil(writtenLately / MEGABYTE) * MEGABYTE)}`;
   const text =
     `pgcm cannot query PostgreSQL on this member (${why}). So it does not see open transactions, and makes ` +
-    'no checkpoint before the pause. In a failover, clients wait until the old primary has written its ' +
+    'no checkpoint before the pause. In a switchover, clients wait until the old primary has written its ' +
     `changed pages${size}`;
   const wayOut =
     'create the role that docs/manual.md describes, and set postgres-password-file for supervise';
@@ -85,5 +86,5 @@ export function describeTransaction(transaction: OpenTransaction): string {
   const who = [`user ${user}`, `database ${database}`];
   if (application !== '') who.push(`application ${application}`);
   if (address !== '') who.push(`from ${address}`);
-  return `pid ${pid} (${who.join(', ')}) has a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${query}`;
+  return `pid ${pid} (${who.join(', ')}) has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${query}`;
 }

@@ -34,7 +34,9 @@ export function span(ms: Milliseconds): string {
   return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`;
 }
 
-/** Formats the time since `date`, such as `3d4h`. The result may be wrong if `date` comes from another host's clock. */
+/**
+ * Formats the time since `date` in the form `3d4h`. The result may be wrong if `date` comes from another host's clock.
+ */
 export function age(date: string, now: string): string {
   const seconds = Math.max(0, Math.floor((Date.parse(now) - Date.parse(date)) / 1_000));
   if (!Number.isFinite(seconds)) return 'an unknown time';

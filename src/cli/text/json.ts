@@ -55,7 +55,7 @@ export const clusterStatus = new JsonRecord(
     taken_at: date(
       'When the command read this status, according to the clock of the machine that ran the command.',
     ),
-    well: flag('True if nothing is wrong or unknown. The exit status is then 0.'),
+    well: flag('True if the lists "wrong" and "unknown" are both empty. The exit status is then 0.'),
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'What an administrator should know, although nothing is wrong.'),
@@ -85,7 +85,10 @@ export const clusterStatus = new JsonRecord(
       .meta({ description: 'The failover lock. Missing if nobody holds it, or if not known.' }),
     request: pauseRequest.schema
       .optional()
-      .meta({ description: 'The pause request. Missing if there is no request, or if not known.' }),
+      .meta({
+        description:
+          'The request to the proxies to pause their clients. Missing if there is none, or if not known.',
+      }),
     moves: list(
       text(128, ''),
       100,
@@ -115,7 +118,7 @@ export const clusterStatus = new JsonRecord(
         expires: date('When the certificate of its failover API expires.'),
       }),
       100,
-      'The hosts whose failover API uses TLS.',
+      'The certificate expiry date of each host whose failover API uses TLS.',
     ),
     history: list(
       switchoverReport.schema,

@@ -44,7 +44,7 @@ function overview(status: ClusterStatus): readonly string[] {
   return rows.map(([what = '', text = '']) => `${what.padEnd(9)}${plain(text)}`);
 }
 
-/** The certificate that expires first. */
+/** The row "Certs", which shows the certificate that expires first. */
 function certificatesText({ certificates }: ClusterStatus): readonly (readonly string[])[] {
   const [first] = certificates.toSorted((a, b) => (a.expires < b.expires ? -1 : 1));
   return first === undefined ? [] : [['Certs', `valid until ${first.expires.slice(0, 10)} (${first.host})`]];
@@ -99,8 +99,8 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
 }
 
 /**
- * What the column PAUSE shows while a proxy cannot reach a primary. `held`: clients wait. `over`: hold-timeout has
- * expired, so clients get errors.
+ * What the column PAUSE shows while a proxy cannot reach a primary. `held`: clients wait. `over`: the outage has lasted
+ * longer than the option `hold-timeout` allows, so clients get errors.
  */
 const heldText = { held: 'held: no primary', over: 'errors: no primary' } as const;
 

@@ -42,7 +42,7 @@ const CALM_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** A promotion that takes longer than this appears in this member's status report in etcd. */
+/** If a promotion takes longer than this, this member reports in etcd that it is being promoted. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
 /** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
@@ -116,7 +116,7 @@ export class ControlLoop implements Service {
     this.#options.director?.onReport(local, doing, this.#problem);
   }
 
-  /** Opens the connections for a promotion in advance, because clients wait during the promotion. */
+  /** Connects to PostgreSQL ahead of time, so that clients need not wait for these logins during a promotion. */
   #prepareForPromotion(): void {
     this.#options.server.keepReady();
     this.#options.promotion.replication.keepReady();
@@ -216,7 +216,10 @@ export class ControlLoop implements Service {
     }
   }
 
-  /** Repairs this member with pg_rewind or a full copy. Stops PostgreSQL cleanly first, as pg_rewind requires. */
+  /**
+   * Repairs this member's data with pg_rewind, or with a full copy from the primary. Stops PostgreSQL cleanly first, as
+   * pg_rewind requires.
+   */
   async #repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy } = observer.stream;
@@ -251,7 +254,8 @@ export class ControlLoop implements Service {
   }
 
   /**
-   * Waits for a copy or rewind, which may take hours. Calls `onTurn` meanwhile, so that the loop does not seem stuck.
+   * Waits for a copy or rewind, which may take hours. Keeps calling `onTurn`, so that the watchdog does not consider
+   * the loop stuck.
    */
   async #takingLong(work: Promise<void>): Promise<void> {
     const timer = setInterval(this.#options.onTurn, SIGN_OF_LIFE);

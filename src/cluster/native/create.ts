@@ -19,11 +19,11 @@ export interface CreateOptions {
 type Data = Pick<Entitlement, 'system' | 'timeline'> & { readonly position: bigint };
 
 /**
- * Creates a cluster. If this member has no database, the function creates one. Then it writes the entitlement record to
- * etcd. This record names the primary and the members that may be promoted. From then on, `pgcm supervise` on this host
- * runs PostgreSQL, and other members copy the data.
+ * Creates a pgcm cluster with this member as its primary. If the data directory is empty, the function runs initdb.
+ * Then it writes the entitlement record to etcd. This record names the primary and the members that may be promoted.
+ * From then on, `pgcm supervise` on this host runs PostgreSQL, and other members copy the data.
  *
- * @throws PgcmError `refused` with the reason and what to do
+ * @throws PgcmError with the code `refused` if the cluster cannot be created. The message says why, and what to do.
  */
 export async function createCluster(options: CreateOptions, signal: AbortSignal): Promise<void> {
   const { member, store, say } = options;
@@ -58,15 +58,15 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
 }
 
 /**
- * Refuses if another member remembers a cluster whose record is no longer in etcd. That member may have newer data,
- * which a new cluster would lose.
+ * Refuses if another member remembers a cluster whose entitlement record is no longer in etcd. That member may have
+ * newer data, which a new cluster would lose.
  */
 function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const others = coordination.reports.filter(({ name, record }) => name !== member && record > 0);
   if (others.length === 0) return;
   const found = others.map(({ name, state }) => `${name} (${state})`).join(', ');
   throw refused(
-    `other members belong to a cluster, although there is no record in etcd: ${found}. The record was lost. ` +
+    `other members already belong to a cluster: ${found}. Its entitlement record is missing from etcd. ` +
       'On the member with the right data, run: pgcm adopt NAME',
   );
 }

@@ -4,16 +4,21 @@ export interface View {
   readonly maintenance: boolean;
   /**
    * The state of the entitlement record ("the record") in etcd, which names the primary and the members that may be
-   * promoted. `unreadable`: etcd does not answer. `missing`: this member has never seen a record. `untrusted`: the
-   * record is lost or damaged, it belongs to another cluster, or this member has seen a newer record. In the last case,
-   * etcd was probably restored from a backup.
+   * promoted.
+   * - `unreadable`: etcd does not answer.
+   * - `missing`: this member has never seen a record.
+   * - `untrusted`: the record is lost, is damaged, belongs to another cluster, or is older than one that this member
+   *   has seen. In the last case, etcd was probably restored from a backup.
    */
   readonly record: 'good' | 'unreadable' | 'missing' | 'untrusted';
   /**
-   * The state of the local PostgreSQL. `empty`: there is no data yet. `vanished`: there was data, and now the directory
-   * is empty. `foreign`: the data belongs to another cluster. `unfinished`: a copy or a rewind was interrupted.
-   * `remains`:
-   * the postmaster is gone, but other processes still use the data. `starting`: PostgreSQL accepts no connections yet.
+   * The state of the local PostgreSQL.
+   * - `empty`: there is no data yet.
+   * - `vanished`: there was data, and now the directory is empty.
+   * - `foreign`: the data belongs to another cluster.
+   * - `unfinished`: a copy or a rewind was interrupted.
+   * - `remains`: the postmaster is gone, but other processes still use the data.
+   * - `starting`: PostgreSQL accepts no connections yet.
    */
   readonly local:
     | 'empty'
@@ -36,7 +41,7 @@ export interface View {
   readonly primary: 'works' | 'lost' | 'unknown';
   /**
    * The replication state of a standby. `differs`: it has WAL that the primary never had. `elsewhere`: it is configured
-   * to stream from another member. `fits`: neither is the case.
+   * to stream from a member that is not the primary. `fits`: neither is the case.
    */
   readonly stream: 'fits' | 'elsewhere' | 'differs';
   /** The record says that this member has every acknowledged commit, and PostgreSQL was started by pgcm. */

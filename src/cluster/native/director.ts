@@ -15,8 +15,8 @@ export interface DirectedParts {
 }
 
 /**
- * An external cluster manager. It decides when PostgreSQL runs on this host, and which member is
- * promoted.
+ * Lets an external cluster manager drive pgcm's native control loop. The external manager then decides when PostgreSQL
+ * runs on this host, and which member is promoted.
  */
 export interface Director {
   /** Which repairs are allowed if this member has diverged from the primary: pg_rewind, a full copy, or both. */
@@ -27,7 +27,7 @@ export interface Director {
 
   /**
    * Called after each check of the local PostgreSQL.
-   * @param problem the error message if the control loop's last action failed
+   * @param problem why the control loop's last action failed, or undefined if it succeeded
    */
   onReport(local: LocalView, doing: string, problem: string | undefined): void;
 

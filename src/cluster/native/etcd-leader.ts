@@ -6,7 +6,7 @@ import { sleep } from '../../util/deadline.js';
 import type { Service } from '../../util/service-group.js';
 
 export interface EtcdLeaderOptions {
-  /** The name of this member. */
+  /** The name of this node in the PostgreSQL cluster. */
   readonly member: string;
   /** The current PostgreSQL primary, according to etcd. */
   readonly primary: () => { readonly name: string; readonly address: Address | undefined } | undefined;
@@ -22,7 +22,7 @@ const INTERVAL: Milliseconds = 5_000;
 /**
  * Keeps the etcd leader off the PostgreSQL primary's host. If both were lost together, pgcm could not promote a standby
  * until etcd had elected a new leader. pgcm also avoids sending its requests to the etcd member on that host, because
- * it would go down with the primary.
+ * that etcd member would go down with the primary.
  */
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';

@@ -11,8 +11,8 @@ export interface Watched {
 
 /**
  * `answers`: a program accepts connections on this port. `refuses`: the host is up, but nothing listens on the port.
- * `silent`: the host has not answered for `silence-timeout`. `unknown`: pgcm has not watched the host long enough to
- * tell.
+ * `silent`: the host has not answered within the time set by the option `silence-timeout`. `unknown`: pgcm has not
+ * watched the host long enough to tell.
  */
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 
@@ -23,8 +23,8 @@ const INTERVAL: Milliseconds = 100;
 const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. If it is the primary's host, this
- * early warning gives pgcm time to ask it through etcd whether it is alive (see second-opinion.ts).
+ * A host counts as quiet after this fraction of silence-timeout without an answer. This early warning gives pgcm time
+ * to ask the primary through etcd whether it is still alive (see second-opinion.ts).
  */
 const QUIET = 0.4;
 
@@ -49,7 +49,7 @@ export class HostWatch {
 
   /**
    * @param silence the value of silence-timeout
-   * @param onChange called when `state` has changed
+   * @param onChange called when `state` or `isQuiet` has changed
    * @param onFrozen called when this process resumes after being frozen for several seconds
    */
   constructor(silence: Milliseconds, onChange: () => void, onFrozen: (span: Milliseconds) => void) {

@@ -9,9 +9,9 @@ const ATTEMPTS = 20;
 
 /**
  * A record in etcd lists the members that may be promoted. This function removes this member from the list. Call it
- * before pg_rewind or pg_basebackup changes the data. It writes the record even if this member is not listed, because a
- * write that adds this member may still be on its way to etcd. Writing the record changes its revision, so the delayed
- * write fails its compare-and-swap.
+ * before pg_rewind or pg_basebackup changes the data. The record is written even if this member is not listed, because
+ * a delayed write that adds this member may still be on its way to etcd. Writing the record changes its revision, so
+ * the delayed write fails its compare-and-swap.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(

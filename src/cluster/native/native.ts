@@ -54,9 +54,9 @@ export interface NativeOptions {
   readonly hang: Milliseconds;
   readonly isolation: Milliseconds;
   readonly strict: boolean;
-  /** Called in each iteration of the loop that runs PostgreSQL. */
+  /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
   readonly onTurn: () => void;
-  /** Set if another cluster manager decides when PostgreSQL runs, and which member is promoted. */
+  /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
 }
@@ -68,7 +68,7 @@ const REPEAT: Milliseconds = 1_000;
 const TOGETHER: Milliseconds = 50;
 
 /**
- * During a switchover to another member, `follow()` batches changes for this long instead. That does not delay clients:
+ * Replaces `TOGETHER` during a switchover to another member. The longer wait does not delay clients:
  * the new primary publishes its own address in etcd, without waiting for this member.
  */
 const LATER: Milliseconds = 500;
@@ -77,7 +77,7 @@ const NOTHING = { members: [], reports: [] };
 
 const RETRY = { min: 500, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** How often to check whether a promotion is still in progress. */
+/** How often `cancelSwitchover()` checks whether a promotion is still in progress. */
 const CLAIM_ENDS: Milliseconds = 50;
 
 /**
@@ -316,9 +316,9 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Waits for the cluster state from etcd before starting the control loop, because the loop must not touch PostgreSQL
-   * in maintenance mode. If etcd does not answer, the loop starts anyway, because it is always safe to start PostgreSQL
-   * as a standby.
+   * Starts the control loop once the cluster state has been read from etcd. That state shows whether the cluster is in
+   * maintenance mode, in which the loop must not touch PostgreSQL. If etcd does not answer, the loop starts anyway,
+   * because it is always safe to start PostgreSQL as a standby.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {

@@ -37,14 +37,15 @@ export const UNKNOWN = 'unknown';
 /** The state of this member's PostgreSQL. */
 export interface LocalView {
   readonly state: View['local'];
-  /** The timeline of this primary, or 0 if this member is not a primary. */
+  /** This member's timeline if it is a primary, otherwise 0. */
   readonly timeline: number;
   readonly streams: boolean;
   /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
   /**
-   * False while PostgreSQL is running but has not answered yet, so it could be either a primary or a standby. After
-   * hang-timeout without an answer, this becomes true, and the state counts as 'starting'.
+   * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet, because it could be
+   * either a primary or a standby. After hang-timeout without an answer, `isKnown` becomes true, and PostgreSQL counts
+   * as 'starting'.
    */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
@@ -77,8 +78,8 @@ export class Observer {
   #lostSince: Milliseconds | undefined;
   /**
    * Whether this member can be sure who the primary is. This is always true while etcd answers. While etcd is
-   * unreachable, a primary is sure if all promotable standbys stream from it. A standby is sure if it streams from the
-   * primary.
+   * unreachable, it is true on a primary as long as all promotable standbys stream from it, and on a standby as long as
+   * it is streaming.
    */
   isSure = true;
   /**
@@ -219,7 +220,7 @@ export class Observer {
     );
   }
 
-  /** Checks whether the primary works, as far as this member can tell. The record in etcd says who the primary is. */
+  /** Checks whether the primary works, as far as this member can tell. The entitlement record names the primary. */
   async #primary(
     record: Entitlement | undefined,
     local: View['local'],
@@ -237,7 +238,8 @@ export class Observer {
       return state;
     }
     const now = monotonic();
-    // Keep resetting the timer during a promotion attempt. If it fails, the standbys take turns again, in a new order.
+    // Keep resetting the timer during a promotion attempt. If the attempt fails, the standbys take turns again, in a
+    // new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
     return now - this.#lostSince >= this.#place(record) * NEXT_IN_LINE ? 'lost' : 'unknown';
   }
@@ -261,8 +263,8 @@ export class Observer {
     // If the primary's host is unreachable, a failed port check would prove nothing: the network could be at fault.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (!(await listens(listed.address, listed.port, CONNECT, signal))) return 'lost';
-    // The port accepts connections, but that only proves that the kernel is alive. The primary counts as frozen if it
-    // has no status report in etcd, and this standby has not streamed for hang-timeout.
+    // PostgreSQL's port accepts connections, but that only proves that the kernel is alive. The primary counts as
+    // frozen if it has no status report in etcd, and this standby has not streamed for hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
   }
@@ -298,8 +300,9 @@ function only(state: View['local']): LocalView {
 }
 
 /**
- * Being listed in the entitlement record is not enough: the member must also have reached the WAL position recorded
- * there. A member whose disk was restored from a backup can be behind that position, and lack acknowledged commits.
+ * Whether the member may be promoted. Being listed in the entitlement record is not enough: the member must also have
+ * reached the WAL position recorded there. A member whose disk was restored from a backup can be behind that position,
+ * and lack acknowledged commits.
  */
 function isPromotable(record: Entitlement | undefined, member: string, role: LocalRole | undefined): boolean {
   const position = record?.entitled.get(member);

@@ -6,7 +6,7 @@ export const MAINTENANCE: Obstacle = {
   wayOut: 'run: pgcm maintenance off',
 };
 
-/** @param silent the URLs of the members of etcd that do not answer */
+/** The obstacle to report when etcd is unavailable. `silent` lists the URLs of the etcd members that do not answer. */
 export function withoutEtcd(silent: readonly string[]): Obstacle {
   const kind = 'no-quorum';
   return silent.length === 0

@@ -37,8 +37,9 @@ const ANSWER: Milliseconds = 1_000;
 const ANSWER_OF_DEAD: Milliseconds = 150;
 
 /**
- * Asks the other members for the newest version of the record that they have seen. Before a promotion, their answers
- * show whether etcd is outdated, for example after a restore. The connections stay open, so that the promotion is fast.
+ * Asks the other members for the newest entitlement record that they have seen. Before a promotion, their answers show
+ * whether the record in etcd is stale, for example after etcd was restored from a backup. The connections stay open, so
+ * that the promotion is fast.
  */
 export class Peers implements Service {
   readonly name = 'staying connected to the other members';

@@ -21,8 +21,8 @@ export interface PromotionOptions {
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
   /**
-   * Returns, for this member and every other reachable member, the newest version of the entitlement record that it has
-   * seen. That record in etcd names the primary and the members that may be promoted.
+   * Returns the newest version of the entitlement record that each reachable member (including this one) has seen. That
+   * record in etcd names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
   /** The record as this member has last seen it. */
@@ -52,14 +52,14 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  *
  * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
  * 2. Promote PostgreSQL to this timeline. A special value of synchronous_standby_names, the barrier, blocks commits.
- * 3. Confirm the promotion in the record. It then lists only this member as having every acknowledged commit.
+ * 3. Confirm the promotion in the record. The record then lists only this member as promotable.
  * 4. Remove the barrier.
  *
  * If the promotion cannot be confirmed, PostgreSQL is stopped. This loses no acknowledged commit, because all commits
  * since the promotion were still waiting.
  *
  * @param request the switchover request. Pass `planned` instead if an external cluster manager has stopped the old
- * primary, or undefined if the primary was lost.
+ * primary. Pass undefined if the primary was lost.
  * @returns the new timeline, and how long the first three steps took
  */
 export async function becomePrimary(

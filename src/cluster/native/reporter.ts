@@ -46,8 +46,8 @@ export class Reporter {
   }
 
   /**
-   * Publishes the last report again. A standby uses the field `asks` to ask whether the primary is alive, and the
-   * primary replies in `answers` (see SecondOpinion).
+   * Publishes the last report again, with fresh values in the fields `asks` and `answers`. A standby uses `asks` to ask
+   * whether the primary is alive, and the primary replies in `answers` (see SecondOpinion).
    */
   publish(): void {
     if (this.#found === undefined) return;

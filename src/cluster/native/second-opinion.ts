@@ -12,10 +12,10 @@ export interface SecondOpinionOptions {
 }
 
 /**
- * If this member cannot reach the host of the primary, perhaps only the network between these two hosts has failed. So
- * this member asks through etcd whether the primary is alive. Each member has a status report in etcd. This member
- * starts a liveness check by writing a new sequence number into its report. The primary answers by echoing that number
- * in its own report. After that, the primary counts as alive as long as its report is in etcd.
+ * Asks the primary through etcd whether it is alive when this member cannot reach it directly. Perhaps only the network
+ * between the two hosts has failed. Each member has a status report in etcd. This member starts a liveness check by
+ * writing a new sequence number into its report. The primary answers by echoing that number in its own report. After
+ * that, the primary counts as alive as long as its report is in etcd.
  */
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;
@@ -40,7 +40,7 @@ export class SecondOpinion {
     return this.#question;
   }
 
-  /** The primary is not reachable directly, but it has answered through etcd, and its report is still there. */
+  /** True if the primary is not reachable directly, but has answered through etcd and still has a report there. */
   get isAnswered(): boolean {
     const { question } = this;
     const name = this.#options.primary();
@@ -48,14 +48,14 @@ export class SecondOpinion {
     return this.#isOpen && reports.some((report) => report.name === name && report.answers >= question);
   }
 
-  /** The primary is not reachable directly, and has not answered through etcd either. */
+  /** True if the primary is not reachable directly, and has not answered through etcd either. */
   get isUnanswered(): boolean {
     return !this.isAnswered && this.#isOpen;
   }
 
   /**
-   * The highest sequence number among the liveness checks of the other members. The primary replies by copying it to
-   * its report.
+   * The highest sequence number among the liveness checks of the other members. If this member is the primary, it
+   * replies by copying this number into its own report.
    */
   get answer(): number {
     const { member, reports } = this.#options;

@@ -19,9 +19,9 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
- * Before its promotion, a standby reserves the next timeline by writing a claim into the entitlement record in etcd. A
- * claim has failed if it expires or is replaced before the promotion is complete. Each failure doubles the lifetime of
- * the next claim, up to this limit.
+ * The maximum lifetime of a claim. Before its promotion, a standby reserves the next timeline by writing a claim into
+ * the entitlement record in etcd. A claim has failed if it expires or is replaced before the promotion is complete.
+ * Each failure doubles the lifetime of the next claim, up to this limit.
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
@@ -31,7 +31,10 @@ const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
  */
 const ETCD_SILENT: Milliseconds = 5_000;
 
-/** While clients wait for a new primary, the other members postpone restarts and repairs for at most this long. */
+/**
+ * While clients wait for a new primary, the members that are not being promoted postpone restarts and repairs for at
+ * most this long.
+ */
 export const CLIENTS_FIRST: Milliseconds = 2_000;
 
 export interface SharedStateOptions {
@@ -39,8 +42,8 @@ export interface SharedStateOptions {
   readonly record: Pick<EntitlementStore, 'follow'>;
   readonly coordination: Pick<CoordinationStore, 'follow'>;
   /**
-   * Stores the newest record that this member has seen. pgcm uses it to notice that etcd was restored from a backup.
-   * It is kept in a file outside the data directory.
+   * Stores the newest entitlement record that this member has seen, in a file outside the data directory. This lets
+   * pgcm notice that etcd was restored from a backup.
    */
   readonly memory: {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
@@ -48,7 +51,7 @@ export interface SharedStateOptions {
   };
   /** When etcd last answered, on the monotonic clock. */
   readonly heardAt: () => Milliseconds | undefined;
-  /** Called after every change. */
+  /** Called whenever this member sees a change in etcd. */
   readonly onChange: () => void;
 }
 
@@ -152,7 +155,7 @@ export class SharedState {
     this.#seen = await this.#options.memory.read(signal);
   }
 
-  /** The valid request to move the primary to this member. */
+  /** The request to move the primary to this member. Requests for an earlier primary or timeline are ignored. */
   get requested(): MoveRequest | undefined {
     const record = this.trusted;
     return this.#coordination?.moves.find(

@@ -17,9 +17,9 @@ export interface SlotKeeperOptions {
 }
 
 /**
- * Keeps a replication slot for every other member, so that PostgreSQL here keeps the WAL that these members still need.
- * Updating the slots requires a query to the primary, which can be slow. The update runs in the background so that it
- * does not block the control loop, which has to detect a lost primary.
+ * Maintains a replication slot for each of the other members, so that the local PostgreSQL retains the WAL that they
+ * still need. Updating the slots requires a query to the primary, which can be slow. The update runs in the background
+ * so that it does not block the control loop, which has to detect a lost primary.
  */
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
@@ -49,7 +49,7 @@ export class SlotKeeper {
     this.#work = { abort, done: this.#update(others, primary, abort.signal) };
   }
 
-  /** Cancels a running update, because only one operation on PostgreSQL may run at a time. */
+  /** Cancels a running update. Call this before another operation on PostgreSQL, because only one may run at a time. */
   async end(): Promise<void> {
     this.#work?.abort.abort();
     await this.#work?.done;

@@ -55,7 +55,10 @@ export class StreamCheck {
     return result?.kind === 'unknown' ? result.why : undefined;
   }
 
-  /** Call this when PostgreSQL is down. After its next start, it gets a new grace period (STREAMS_SOON). */
+  /**
+   * Call this when PostgreSQL is down. When PostgreSQL is back, it gets a new grace period to start streaming
+   * (STREAMS_SOON).
+   */
   forget(): void {
     this.#silentSince = undefined;
   }

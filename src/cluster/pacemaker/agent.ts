@@ -6,7 +6,9 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { primitiveOf, type CrmMon, type MonInstance } from './crm-mon.js';
 import type { PacemakerTools } from './tools.js';
 
-/** This agent leaves a lock file on a demoted primary. The agent does not start PostgreSQL while this file exists. */
+/**
+ * The stock agent. It leaves a lock file on a demoted primary, and refuses to start PostgreSQL while that file exists.
+ */
 const LOCKING_AGENT = 'ocf:heartbeat:pgsql';
 const LOCK_FILE = 'PGSQL.lock';
 /** The default of the agent's parameter tmpdir. */
@@ -30,7 +32,7 @@ export class Agent {
     return path !== undefined && isAbsolute(path) ? path : undefined;
   }
 
-  /** The path of the lock file, or undefined if the agent has none. */
+  /** The path of the lock file, or undefined if the agent does not use one. */
   async lockFile(mon: CrmMon, signal: AbortSignal): Promise<string | undefined> {
     if (postgresOf(mon)?.['@resource_agent'] !== LOCKING_AGENT) return undefined;
     const folder = (await this.#parameter(mon, 'tmpdir', signal)) ?? DEFAULT_FOLDER;
@@ -87,7 +89,10 @@ export class Agent {
     return ['--cleanup', '--resource', this.#clone, '--node', node];
   }
 
-  /** Reads a resource parameter. crm_resource needs the name of the resource inside the clone (the primitive). */
+  /**
+   * Reads a resource parameter. crm_resource needs the name of the PostgreSQL resource itself (the primitive), not that
+   * of the Pacemaker clone that contains it.
+   */
   async #parameter(mon: CrmMon, name: string, signal: AbortSignal): Promise<string | undefined> {
     const instance = postgresOf(mon);
     if (instance === undefined) return undefined;
@@ -98,8 +103,8 @@ export class Agent {
 }
 
 /**
- * Finds PostgreSQL in the clone. The clone may contain a group with other resources, such as a virtual IP or a file
- * system.
+ * Finds the PostgreSQL resource inside the Pacemaker clone (a resource that runs on several nodes). The clone may
+ * contain a group with other resources, such as a virtual IP or a file system.
  */
 function postgresOf(mon: CrmMon): MonInstance | undefined {
   const known = mon.instances.find((i) => /:(pgsql|postgresql)$/.test(i['@resource_agent']));

@@ -14,14 +14,14 @@ export const OCF = {
 } as const;
 
 export interface Report extends LocalView {
-  /** Why PostgreSQL does not do what Pacemaker wants. */
+  /** Why PostgreSQL is not in the state that Pacemaker has requested. */
   readonly problem: string | undefined;
 }
 
 /**
  * The answer to Pacemaker's `monitor` action, which asks for the state of PostgreSQL.
- * @param comesBack true if pgcm will restart PostgreSQL itself. In that case, Pacemaker is not told that PostgreSQL is
- * down.
+ * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, Pacemaker is not
+ * told that PostgreSQL is down.
  */
 export function answerOf(
   { state, timeline, problem }: Report,
@@ -41,7 +41,7 @@ export function answerOf(
   if (record === undefined) return { status: OCF.primary };
   if (record.primary === member && record.timeline === timeline) return { status: OCF.primary };
   const text =
-    `PostgreSQL accepts writes on timeline ${timeline}, but the record in etcd names ${record.primary} ` +
+    `PostgreSQL accepts writes on timeline ${timeline}, but the entitlement record names ${record.primary} ` +
     `on timeline ${record.timeline}`;
   return { status: OCF.failedPrimary, text };
 }

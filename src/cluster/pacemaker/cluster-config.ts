@@ -63,9 +63,9 @@ interface AgentParameter {
 }
 
 /**
- * The parameters of the resource. The values end up in a shell script or in crmsh input, so they are restricted to safe
- * characters.
- * @throws PgcmError `usage` with a list of the problems
+ * Returns the parameters for the resource agent. The values end up in a shell script or in crmsh input, so they are
+ * restricted to safe characters.
+ * @throws PgcmError with the code `usage`. Its message lists the invalid options.
  */
 function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
   const paths = (['postgres-data-dir', 'agent-socket'] as const)

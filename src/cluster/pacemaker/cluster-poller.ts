@@ -4,9 +4,12 @@ import { monotonic } from '../../util/clock.js';
 import { WakeUp } from '../../util/wake-up.js';
 
 export interface ClusterPollerOptions {
-  /** Starts crm_mon. */
+  /** Runs crm_mon once, and returns the state of the cluster. */
   readonly look: (signal: AbortSignal) => Promise<ClusterView>;
-  /** Does work that is not urgent. Called only while the cluster is idle. This function must not throw. */
+  /**
+   * Does work that is not urgent. Called after a successful poll, if the `Pace` is 'calm'. This function must not
+   * throw.
+   */
   readonly whenCalm?: (signal: AbortSignal) => Promise<void>;
   /** The time between two polls while nothing happens (pacemaker-poll-interval). */
   readonly pollInterval: Milliseconds;
@@ -15,7 +18,7 @@ export interface ClusterPollerOptions {
 /**
  * How often pgcm polls Pacemaker:
  *     calm       once per poll interval
- *     expecting  often, because this node is about to be promoted, and pgcm needs a recent view at that moment
+ *     expecting  often, because this node is about to be promoted, and pgcm then needs up-to-date cluster state
  *     settling   fastest, because this node was promoted, and clients wait until its address is published
  */
 type Pace = 'calm' | 'expecting' | 'settling';

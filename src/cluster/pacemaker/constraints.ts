@@ -4,8 +4,8 @@ import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 
 /**
- * A score that a location constraint of Pacemaker gives to a node. The score is set in the constraint itself, or in one
- * of its rules.
+ * A score that a Pacemaker location constraint gives to a node. The score is set in the constraint itself, or in one of
+ * its rules.
  */
 export interface Preference {
   /** `INFINITY`, `-INFINITY` or a number. It is `?` if the score comes from a node attribute. */

@@ -87,7 +87,7 @@ export interface CrmMon {
   readonly managed: boolean;
   readonly instances: readonly MonInstance[];
   readonly attributes: readonly MonAttributes[];
-  /** The failures of all resources. */
+  /** The failed actions of any Pacemaker resource, not just of the clone. */
   readonly failures: readonly MonFailure[];
 }
 
@@ -205,7 +205,7 @@ export function topologyOf(
     };
   });
   return {
-    // Without a designated controller (DC) the cluster cannot decide anything, even with enough members.
+    // Without a designated controller (DC) the cluster cannot decide anything, even if it has quorum.
     quorum: summary.current_dc['@present'] && summary.current_dc['@with_quorum'] === true,
     primary: findPrimary(members, resource),
     members,
@@ -213,7 +213,9 @@ export function topologyOf(
   };
 }
 
-/** Pacemaker 2.1 renamed the roles Master and Slave. Some builds still print the old names. */
+/**
+ * Pacemaker 2.1 renamed the roles Master and Slave to Promoted and Unpromoted. Some builds still print the old names.
+ */
 function roleOf(instances: readonly MonInstance[]): Role {
   const roles = instances.filter((i) => i['@active']).map((i) => i['@role']);
   if (roles.some((r) => r === 'Promoted' || r === 'Master')) return 'primary';

@@ -33,7 +33,7 @@ export function repairsOf({ rewind = 'yes', rebuild = 'no' }: Order['parameters'
 
 export interface Situation {
   readonly view: View;
-  /** The name of the Pacemaker resource. After pgcm starts, it is undefined until the resource agent sends it. */
+  /** The name of the Pacemaker resource. After pgcm starts, the name is undefined until the resource agent sends it. */
   readonly resource: string | undefined;
   /** The parameters of the resource. They are also undefined until the agent sends them. */
   readonly parameters: Order['parameters'] | undefined;

@@ -17,8 +17,8 @@ export interface FirstRecordOptions {
  * WAL creates the record. A tie goes to the member whose name sorts first.
  *
  * If the most recent primary were missing from this host's `cluster-members` option, a member with less WAL could win,
- * and commits would be lost. To detect an incomplete list, pgcm compares its length with clone-max, which is the same
- * on all nodes.
+ * and commits would be lost. To detect an incomplete list, pgcm compares its length with Pacemaker's clone-max, which
+ * is the same on all nodes.
  * @returns the reason why the record cannot be created. Returns undefined if the record now exists, or if it is up to
  * another member to create it.
  */

@@ -16,7 +16,7 @@ const PREFIX = 'pgcm-move-';
 const LIFETIME: Milliseconds = 10 * 60_000;
 
 /**
- * A deletion takes time to reach all nodes. pgcm waits this long for a deleted constraint to disappear on this node.
+ * How long pgcm waits for a deleted constraint to disappear on this node. A deletion does not reach all nodes at once.
  */
 const GONE_WITHIN: Milliseconds = 1_000;
 const LOOK_AGAIN: Milliseconds = 50;
@@ -130,7 +130,10 @@ export function moveXml(resource: string, member: string, switchover: string, en
   ].join('');
 }
 
-/** The id comes from the caller of the API and becomes part of XML. So only harmless characters are allowed. */
+/**
+ * Validates a switchover id. This prevents XML injection: the id comes from a client of the failover API, and is not
+ * escaped.
+ */
 function isId(text: string): boolean {
   return /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/.test(text);
 }

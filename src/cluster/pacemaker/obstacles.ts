@@ -16,8 +16,8 @@ export interface Situation {
    */
   readonly controller: string;
   /**
-   * While this file exists, the resource agent refuses to start a demoted primary. The path is undefined if the agent
-   * uses no lock file, or if no action has failed.
+   * The path of the resource agent's lock file. While this file exists, the agent refuses to start a demoted primary.
+   * The path is undefined if the agent uses no lock file, or if no Pacemaker action has failed.
    */
   readonly lockFile: string | undefined;
   /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
@@ -131,7 +131,7 @@ function* failedActions({ mon, resource, lockFile }: Situation): Generator<Obsta
   }
 }
 
-/** op_key is RESOURCE_TASK_INTERVAL. The name of the resource may contain underscores. */
+/** Extracts the resource name from `op_key` (RESOURCE_TASK_INTERVAL). The name itself can contain underscores. */
 function resourceOf(failure: MonFailure): string {
   const [, resource = ''] = /^(.*)_[a-z-]+_\d+$/.exec(failure['@op_key'] ?? '') ?? [];
   return resource.replace(/:\d+$/, '');
@@ -146,8 +146,8 @@ function describeFailure(failure: MonFailure): string {
 }
 
 /**
- * The state of the controller shows whether Pacemaker is busy. The `pending` flags in crm_mon are unreliable: a
- * cancelled monitor operation stays `pending` forever.
+ * Uses the state of the designated controller to tell whether Pacemaker is busy. The `pending` flags that crm_mon shows
+ * for resources are unreliable: a cancelled monitor operation stays `pending` forever.
  */
 function* pendingActions({ mon, controller }: Situation): Generator<Obstacle> {
   const found = (text: string, wayOut: string): Obstacle => ({ kind: 'pending-action', text, wayOut });
@@ -213,8 +213,8 @@ function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situ
 }
 
 /**
- * Whether this preference binds the primary to a node. A preference that names no role counts only if it was created
- * with crm_resource (`cli-*`).
+ * Whether this preference pins the primary to a node (score +INFINITY). A preference that names no role counts only if
+ * it was created with crm_resource (`cli-*`).
  */
 function isPreference(preference: Preference, { id }: LocationConstraint): boolean {
   if (!isInfinite(preference.score, '+')) return false;

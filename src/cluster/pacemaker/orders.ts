@@ -35,11 +35,11 @@ const FIRST_RECORD: Milliseconds = 1_000;
 export interface OrdersOptions {
   readonly member: string;
   readonly scores: Pick<Scores, 'resource' | 'follow' | 'set' | 'forget'>;
-  /** Accepts connections of the resource agent until the signal is aborted. */
+  /** Accepts connections from the resource agent until the signal is aborted. */
   readonly listen: (onConnection: (socket: Socket) => void, signal: AbortSignal) => Promise<void>;
   /** Describes a conflict between the resource parameters and pgcm's configuration, if there is one. */
   readonly whyUnfit: (parameters: Order['parameters']) => string | undefined;
-  /** See `createFirstRecord`. */
+  /** Creates the entitlement record of a new cluster. See `createFirstRecord`. */
   readonly createRecord: (instances: number, signal: AbortSignal) => Promise<string | undefined>;
   readonly log: Log;
 }
@@ -52,16 +52,17 @@ export interface OrdersOptions {
 export class Orders implements Director {
   readonly #options: OrdersOptions;
   /**
-   * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. It is cleared once
-   * PostgreSQL is up, so that Pacemaker decides whether to restart PostgreSQL after a crash.
+   * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. The flag is cleared once
+   * PostgreSQL is up, because a restart after a crash is Pacemaker's decision.
    */
   #mayStart = false;
-  /** Whether the last check showed that this member may be promoted. */
+  /** Whether the control loop's last check showed that this member may be promoted. */
   #isPromotable = false;
   /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
   /**
-   * The last known state of PostgreSQL. After pgcm starts, and after each order, it is undefined until the next check.
+   * The last known state of PostgreSQL. After pgcm starts, and after an order has acted on PostgreSQL, the value is
+   * undefined until the control loop checks PostgreSQL again.
    */
   readonly #found = new Latest<Report | undefined>(undefined);
   readonly #waiting: (() => Promise<void>)[] = [];
@@ -202,8 +203,8 @@ export class Orders implements Director {
         const why = whyUnfit(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
-      // A probe is Pacemaker's first monitor action after a restart. Pacemaker has then lost the promotion scores, so
-      // pgcm has to send them again.
+      // A probe is the first monitor action after Pacemaker restarts. Pacemaker loses the promotion scores in a
+      // restart, so pgcm has to send them again.
       if (order.isProbe) scores.forget();
       return await this.#carryOut(order, signal);
     } catch (error) {
@@ -237,7 +238,7 @@ export class Orders implements Director {
   }
 
   async #start(signal: AbortSignal): Promise<void> {
-    // Do not interrupt a repair that has begun after a demotion.
+    // If the flag is already set, do not interrupt the control loop: it may be repairing PostgreSQL after a demotion.
     if (!this.#mayStart) {
       await this.#instead(() => {
         this.#mayStart = true;

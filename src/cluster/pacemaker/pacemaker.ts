@@ -27,7 +27,7 @@ export interface PacemakerConfig {
   readonly 'pacemaker-resource': string;
   /** The timeout for one read-only command, such as crm_mon. */
   readonly 'pacemaker-get-timeout': Milliseconds;
-  /** This option is set only for commands that poll Pacemaker. */
+  /** This option is set only for the pgcm commands that poll Pacemaker. */
   readonly 'pacemaker-poll-interval'?: Milliseconds;
   /** The resource agent that runs PostgreSQL. */
   readonly 'pacemaker-agent'?: 'stock' | 'pgcm';
@@ -39,8 +39,8 @@ const POLL_INTERVAL: Milliseconds = 1_000;
 const CHANGE_TIMEOUT: Milliseconds = 20_000;
 
 /**
- * pgcm reports Pacemaker as busy only if its controller stays busy for this long. This ignores attribute updates by the
- * resource agent, which take milliseconds. Moving the primary takes seconds.
+ * pgcm reports Pacemaker as busy only if its controller stays busy for this long. The threshold filters out the
+ * resource agent's attribute updates. Those take milliseconds, whereas moving the primary takes seconds.
  */
 const BUSY_FOR_A_MOMENT: Milliseconds = 700;
 
@@ -90,7 +90,7 @@ export class Pacemaker implements ClusterManager {
     });
   }
 
-  /** The name of this node cannot change while Corosync runs, so it is read once. */
+  /** Returns the name of this node. The name is cached, because it cannot change while Corosync runs. */
   readonly localName = remembered((signal) => this.#localName(signal));
 
   async #localName(signal: AbortSignal): Promise<string> {
@@ -155,8 +155,8 @@ export class Pacemaker implements ClusterManager {
     const [mon, constraints] = await Promise.all([this.#mon(signal), this.#moves.constraints(signal)]);
     const { current_dc: controller } = mon.summary;
     const topology = topologyOf(mon, this.#resource);
-    // A cluster without a Designated Controller (DC) has no quorum. pgcm already reports that, so treat the controller
-    // as idle.
+    // A cluster without a Designated Controller (DC) has no quorum. pgcm reports the missing quorum separately, so
+    // treat the controller as idle.
     const name = controller['@present'] ? controller['@name'] : undefined;
     const state =
       name === undefined ? IDLE : await settledState(this.#tools, name, BUSY_FOR_A_MOMENT, signal);
@@ -173,10 +173,11 @@ export class Pacemaker implements ClusterManager {
   }
 
   /**
-   * The agent ocf:heartbeat:pgsql refuses to start a demoted primary until its lock file is removed. Some time after
-   * the new primary was promoted, a periodic check finds that the old primary is down, and Pacemaker records a failure.
-   * `crm_resource --cleanup` must clear that failure, and has no effect if it runs too early. So `rejoin` waits until
-   * Pacemaker shows that the old primary is down.
+   * Restarts the old primary on this node as a standby. The agent ocf:heartbeat:pgsql refuses to start a demoted
+   * primary until the agent's lock file is removed. Some time after the new primary was promoted, a periodic check
+   * finds that the old primary is down, and Pacemaker records a failure. `crm_resource --cleanup` must clear that
+   * failure, and has no effect if it runs too early. So `rejoin` waits until Pacemaker shows that the old primary is
+   * down.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);

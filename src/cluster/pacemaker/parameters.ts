@@ -1,4 +1,4 @@
-/** The pgcm options that replace parameters of the Pacemaker resource. */
+/** The pgcm options that used to be parameters of the Pacemaker resource. */
 export interface Settings {
   readonly 'cluster-members': readonly string[];
   readonly 'etcd-endpoints': readonly string[];

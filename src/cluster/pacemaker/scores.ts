@@ -16,9 +16,9 @@ export interface Situation {
   /** The record in etcd that lists who may be promoted. It is undefined if it is missing or cannot be trusted. */
   readonly record: Entitlement | undefined;
   readonly local: LocalView;
-  /** Pacemaker has demoted or started this member, and PostgreSQL does not run as a standby yet. */
+  /** True if Pacemaker has demoted or started this member, but PostgreSQL is not yet running as a standby. */
   readonly comesBack: boolean;
-  /** This member was the last primary, and a standby is eligible to replace it. */
+  /** True if this member was the most recent primary, and a standby is eligible to replace it. */
   readonly hasSuccessor: boolean;
 }
 
@@ -50,8 +50,8 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
       return { score, state: 'wal receiver not streaming', dataStatus: 'DISCONNECT' };
     }
     default: {
-      // Send nothing during a switchover, because a change would make Pacemaker's scheduler run while clients wait. If
-      // the primary has died, send -INFINITY, so that Pacemaker promotes another member.
+      // Send nothing during a switchover, because a changed node attribute would make Pacemaker's scheduler run while
+      // clients wait. If the primary has died, send -INFINITY, so that Pacemaker promotes another member.
       if (comesBack && hasSuccessor) return undefined;
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';
       return { score: '-INFINITY', state, dataStatus: 'DISCONNECT' };
@@ -59,7 +59,10 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
   }
 }
 
-/** Each new primary gets a higher score than all earlier ones. Otherwise Pacemaker would move the primary back. */
+/**
+ * Each new primary gets a higher score than any earlier primary. Otherwise Pacemaker would promote the old primary
+ * again.
+ */
 export function primaryScore(timeline: number): number {
   return 1_000 + timeline;
 }
@@ -85,7 +88,7 @@ export class Scores {
   readonly #log: Log;
   readonly #problems = new LogOnce();
   readonly #sent = new Map<string, Sent>();
-  /** The name of the resource. Undefined until the resource agent has sent its first request. */
+  /** The name of the Pacemaker resource. Undefined until `pgcm supervise` receives the agent's first request. */
   resource: string | undefined;
 
   constructor(log: Log) {

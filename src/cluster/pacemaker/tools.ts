@@ -15,7 +15,7 @@ const NO_SUCH = 105;
 const EXISTS = 108;
 
 export interface ToolOptions {
-  /** The timeout for a read-only command such as crm_mon (pacemaker-get-timeout). */
+  /** The timeout for a read-only command such as crm_mon (the option pacemaker-get-timeout). */
   readonly getTimeout: Milliseconds;
   /** How long Pacemaker may take to accept a change. */
   readonly changeTimeout: Milliseconds;

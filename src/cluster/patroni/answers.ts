@@ -10,7 +10,7 @@ import { PgcmError } from '../../domain/errors.js';
 const text = z.string().max(1_000);
 const count = z.number().int().min(0);
 
-/** GET /primary of one member. The HTTP status is 200 if the member holds the leader lock. */
+/** A member's response to GET /primary. The HTTP status is 200 if the member holds the leader lock. */
 const memberStatus = z.object({
   /** running, starting, stopping, stopped, crashed, ... */
   state: text,
@@ -39,7 +39,7 @@ const memberStatus = z.object({
       }),
     )
     .optional(),
-  /** Only since version 4, and only for a standby. */
+  /** Only standbys report this field, and only since Patroni 4. */
   replication_state: text.optional(),
 });
 

@@ -6,7 +6,7 @@ import type { Members } from './members.js';
 
 export interface ClusterPollerOptions {
   readonly members: Members;
-  /** The time between two polls of a member while the cluster is idle (patroni-poll-interval). */
+  /** The normal time between two polls of a member (the option `patroni-poll-interval`). */
   readonly interval: Milliseconds;
 }
 
@@ -68,7 +68,7 @@ export class ClusterPoller {
     }
   }
 
-  /** The primary is about to move between these members. */
+  /** Starts polling these members more often, because the primary is about to move between them. */
   expectMove(members: readonly string[]): void {
     if (monotonic() >= this.#movingUntil) this.#moving = members;
     this.#movingUntil = monotonic() + MOVING.span;

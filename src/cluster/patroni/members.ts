@@ -49,7 +49,7 @@ export class Members {
   readonly #hosts = new Addresses(resolve);
   #known: { readonly cluster: Cluster; readonly settings: Settings } | undefined;
   #located: ClusterView['addresses'] = new Map();
-  /** The earlier WAL positions of the primary, oldest first. */
+  /** Recent samples of the primary's WAL position, oldest first. */
   #positions: readonly WalPosition[] = [];
 
   constructor(rest: Rest, urls: readonly string[]) {
@@ -184,7 +184,7 @@ export class Members {
     return this.#listed(member)?.port ?? 5_432;
   }
 
-  /** Patroni 3 reports the timeline of a standby only in the list of members. */
+  /** Returns the member's timeline, or 0 if it is unknown. For a standby, Patroni 3 reports it only in GET /cluster. */
   timelineOf(member: string): number {
     return statusOf(this.#news.get(member))?.timeline ?? this.#listed(member)?.timeline ?? 0;
   }
@@ -208,7 +208,7 @@ export class Members {
     }
     const topology = topologyOf({ ...known, news: this.#news });
     const { primary } = topology;
-    // If there is one primary, the view is as old as the answer of this primary. Otherwise the view is as old as the
+    // With exactly one primary, the view takes its timestamp from that primary's answer. Otherwise it takes it from the
     // oldest answer.
     const decisive = primary.kind === 'one' ? [this.#news.get(primary.name)] : [...this.#news.values()];
     const began = Math.min(...decisive.map((news) => news?.began ?? 0));
@@ -285,8 +285,9 @@ function addressOf(member: string, host: string): Address | PgcmError {
 }
 
 /**
- * Finds the IP address of a host name. Skips loopback addresses, which clients cannot use: Debian maps a host's own
- * name to 127.0.1.1. The other addresses are sorted, so that every `pgcm supervise` chooses the same one.
+ * Finds the IP address of a host name. Debian maps a host's own name to 127.0.1.1, which clients on other hosts cannot
+ * use, so loopback addresses are skipped. The remaining addresses are sorted, so that every `pgcm supervise` chooses
+ * the same one.
  */
 async function resolve(host: string, signal: AbortSignal): Promise<Address> {
   const found = await runWithDeadline(`looking up ${host}`, LOOKUP_TIMEOUT, signal, () =>

@@ -25,8 +25,8 @@ export function obstaclesOf({ cluster, settings, access, host }: Situation): rea
 }
 
 /**
- * Reports an obstacle if Patroni denies this host access to /switchover. The access check sends an empty request, so
- * status 400 (Bad Request) or 411 (Length Required) means that access was granted.
+ * Reports an obstacle if Patroni denies this host access to /switchover. The access check sends an empty request, which
+ * is invalid on purpose. So status 400 (Bad Request) or 411 (Length Required) means that access was granted.
  */
 function* refusalOf({ status, body }: Answer, member: string, host: string): Generator<Obstacle> {
   const found = (why: string, wayOut: string): Obstacle => ({
@@ -51,8 +51,8 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
 }
 
 /**
- * pgcm always uses Patroni's scheduled switchover, with a start time in the immediate future. After `patronictl pause`,
- * Patroni refuses scheduled switchovers.
+ * Reports an obstacle after `patronictl pause`. A paused Patroni refuses scheduled switchovers, and pgcm always uses a
+ * scheduled switchover, with a start time in the immediate future.
  */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;
@@ -63,7 +63,7 @@ function* paused({ pause }: Cluster): Generator<Obstacle> {
   };
 }
 
-/** Patroni can store only one request for a switchover. */
+/** Reports an obstacle if a switchover is already scheduled. Patroni stores only one such request. */
 function* scheduled({ scheduled_switchover: found }: Cluster): Generator<Obstacle> {
   if (found === undefined) return;
   const { at = 'an unknown time', to = 'any member' } = found;

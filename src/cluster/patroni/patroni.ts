@@ -36,7 +36,7 @@ export interface PatroniConfig {
   readonly 'patroni-timeout': Milliseconds;
 }
 
-/** State that the cluster-wide `Patroni` instance shares with the instances for single members. */
+/** State that the cluster-wide `Patroni` instance shares with the per-member instances. */
 interface Shared {
   readonly config: PatroniConfig;
   readonly tls: (signal: AbortSignal) => Promise<Certificates | undefined>;
@@ -216,8 +216,8 @@ export class Patroni implements ClusterManager {
     const isMember = members.names.includes(name);
     return {
       name,
-      // pgcm identifies a standby by its application_name, which Patroni sets. The address is left out, because a
-      // standby may use one address for replication and another for its clients.
+      // pgcm identifies a member by its application_name, which Patroni sets. The address of a member is left out,
+      // because a member can use one address for replication and another for its clients.
       address: isMember ? undefined : address,
       state,
       syncState:

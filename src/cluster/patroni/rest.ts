@@ -46,14 +46,14 @@ export class Rest {
     return this.#options.timeout;
   }
 
-  /** @throws PgcmError `unavailable`, `timed-out`, `invalid-answer`, `aborted` */
+  /** @throws PgcmError with the code `unavailable`, `timed-out`, `invalid-answer` or `aborted` */
   get(url: string, signal: AbortSignal): Promise<Answer> {
     return this.#send(url, { method: 'GET' }, undefined, this.#options.timeout, signal);
   }
 
   /**
    * Sends a request that changes something. Patroni may require a password for such a request.
-   * @throws PgcmError like `get`
+   * @throws PgcmError with the same codes as `get()`, or with `refused` (an http URL, although `isEncrypted` is set)
    */
   change(
     method: 'POST' | 'DELETE',
@@ -97,7 +97,7 @@ export class Rest {
   }
 }
 
-/** Called for each request, because pgcm loads the certificates again when their files are replaced. */
+/** The TLS options for one request. They are not cached, because the certificate files can be replaced at any time. */
 function pemOf(tls: Pem | undefined): Pick<RequestOptions, keyof Pem> {
   return tls === undefined ? {} : { ca: tls.ca, cert: tls.cert, key: tls.key };
 }

@@ -22,7 +22,7 @@ export interface SwitchoverParts {
 const CATCH_UP: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 20;
 
-/** The timeout for one request. Usually Patroni answers immediately, but a busy host may need longer. */
+/** The timeout for one HTTP request. Usually Patroni answers immediately, but a busy host may need longer. */
 const ANSWER: Milliseconds = 5_000;
 
 /**
@@ -42,9 +42,9 @@ const A_MINUTE: Milliseconds = 60_000;
 
 /**
  * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds in the future,
- * because Patroni stores a scheduled request and shows it in GET /cluster. So no `pgcm supervise` has to remember the
- * request. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the
- * switchover.
+ * because Patroni stores a scheduled request and shows it in GET /cluster. So `pgcm supervise` does not need to store
+ * the request itself. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin
+ * the switchover.
  */
 export class Switchovers {
   readonly #parts: SwitchoverParts;
@@ -54,10 +54,10 @@ export class Switchovers {
   }
 
   /**
-   * Returns when the old primary has begun to stop. If Patroni already has a request that is due within a minute, no
-   * second request is sent.
-   * @throws PgcmError `refused` or `no-primary` if this call did not start a switchover, `in-doubt` if Patroni may
-   * still move the primary
+   * Asks Patroni to make `member` the primary, and returns once the old primary begins to shut down. If Patroni already
+   * has a request that is due within a minute, no second request is sent.
+   * @throws PgcmError with the code `refused` or `no-primary` if this call did not start a switchover. The code is
+   * `in-doubt` if Patroni might still move the primary.
    */
   async request(member: string, signal: AbortSignal): Promise<void> {
     const { members, onMove } = this.#parts;
@@ -78,8 +78,8 @@ export class Switchovers {
    * Waits until the target has replayed everything that the primary had written when this call began. Clients are
    * paused, so even an asynchronous standby loses no commit. pgcm has to do the waiting, because Patroni would promote
    * the target even if it were far behind.
-   * @throws PgcmError `refused`: the target did not catch up in time; `no-primary`: `leader` is no longer the primary,
-   * for example because another `pgcm supervise` has moved the primary
+   * @throws PgcmError with the code `refused` (the target did not catch up in time) or `no-primary` (`leader` is no
+   * longer the primary, for example because another `pgcm supervise` has run a switchover)
    */
   async #catchUp(leader: string, target: string, signal: AbortSignal): Promise<void> {
     const { members } = this.#parts;
@@ -114,7 +114,7 @@ export class Switchovers {
    * leader would not act immediately.
    *
    * The leader refuses a time that is in the past according to its own clock. pgcm reads that clock from the HTTP Date
-   * header, which has only whole seconds. To estimate the exact time, pgcm clamps its own time to the reported second.
+   * header, which has only whole seconds. Within that second, pgcm picks the moment closest to its own clock.
    * If the leader still refuses, pgcm retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
@@ -140,8 +140,8 @@ export class Switchovers {
   }
 
   /**
-   * @throws PgcmError `refused` when the leader has dropped the request, `in-doubt` when the leader has not decided in
-   * time
+   * Waits until the leader begins to shut down PostgreSQL. Throws a PgcmError with the code `refused` if the leader
+   * drops the request, or `in-doubt` if it does not decide in time.
    */
   async #untilStopping(leader: string, signal: AbortSignal): Promise<void> {
     const began = monotonic();
@@ -150,7 +150,7 @@ export class Switchovers {
       // begins the switchover between the two checks, the second check shows that the leader is stopping.
       const isPending = await this.#isPending(leader, signal).catch(() => true);
       const news = await this.#parts.members.ask(leader, signal);
-      // A missing answer proves nothing: the host may only be busy.
+      // A missing answer proves nothing: the host might just be busy.
       if (news.kind === 'answered' && !isPrimary(news)) return;
       if (!isPending && isPrimary(news) && monotonic() - began > SHOWN) {
         const text = `Patroni did not begin the switchover: the log of Patroni on ${leader} shows the reason`;

@@ -4,8 +4,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Cluster, MemberStatus, Settings } from './answers.js';
 
 /**
- * The last answer of a member, or the reason why the member did not answer. `began` is the start time of the request,
- * on the monotonic clock.
+ * The latest answer from a member's Patroni REST API, or the reason why there was none. `began` is the start time of
+ * the request, on the monotonic clock.
  */
 export type News = { readonly began: Milliseconds } & (
   | {
@@ -27,7 +27,7 @@ export interface Known {
 /** The default of Patroni's setting ttl. */
 const TTL: Milliseconds = 30_000;
 
-/** How long another member may need to notice that the leader lock has expired, and to promote PostgreSQL. */
+/** The time allowed for a standby to notice that the leader lock has expired, and to become the primary. */
 const PROMOTION: Milliseconds = 15_000;
 
 export function isSynchronous({ synchronous_mode: mode }: Settings): boolean {
@@ -86,7 +86,7 @@ function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): Pri
 
 /**
  * Returns a message if Patroni's leader does not answer. In this case, pgcm cannot find out whether there is a primary:
- * perhaps only this host cannot reach the leader.
+ * the leader may be running, and merely unreachable from this host.
  */
 export function whyLeaderIsSilent(
   { members }: Pick<Cluster, 'members'>,

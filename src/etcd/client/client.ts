@@ -58,7 +58,7 @@ export interface LeaseTime {
 
 /**
  * Creates a client. It does not connect until it is first used.
- * @throws PgcmError `usage` for invalid endpoints or certificates
+ * @throws PgcmError with the code `usage` for invalid endpoints or certificates
  */
 export function createEtcd(options: EtcdOptions, log: Log): Etcd {
   if (options.keepAliveTime < SHORTEST_KEEP_ALIVE) {
@@ -82,9 +82,10 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
 }
 
 /**
- * The etcd client that src/etcd/stores/ uses. Every call has a deadline. If a member does not answer, the client tries
- * another member. The exception is a write that is not safe to retry. It is sent only once, and fails with `in-doubt`
- * if no answer arrives. All errors are PgcmErrors: `unavailable`, `timed-out`, `aborted`, `in-doubt`.
+ * The etcd client that src/etcd/stores/ uses. Every call has a deadline. In this file, a "member" is an etcd server. If
+ * one does not answer, the client tries another. The exception is a write that is not safe to retry. It is sent only
+ * once, and fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`, `timed-out`,
+ * `aborted` or `in-doubt`.
  */
 export class Etcd {
   readonly timeout: Milliseconds;
@@ -141,7 +142,8 @@ export class Etcd {
 
   /**
    * Runs the operations in `then` if all conditions in `compare` are true.
-   * @throws PgcmError `in-doubt`, or any error that `read()` can throw
+   * @throws PgcmError with the code `in-doubt` (the write might have been applied), or any error that `read()` can
+   * throw
    */
   async txn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
     return this.#members.once(
@@ -153,8 +155,9 @@ export class Etcd {
   }
 
   /**
-   * For transactions that are safe to apply twice. If an answer is lost, the transaction is retried, so this call never
-   * fails with `in-doubt`. `succeeded` can be false although an earlier attempt of the same call was applied.
+   * Like `txn()`, but only for transactions that are safe to apply twice. If an answer is lost, the transaction is
+   * retried, so this call never fails with `in-doubt`. `succeeded` can be false although an earlier attempt of the same
+   * call was applied.
    */
   async repeatableTxn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
     return this.#members.repeatable(describe(txn), signal, (member, limits) =>
@@ -187,7 +190,7 @@ export class Etcd {
     );
   }
 
-  /** Undefined if the lease does not exist. */
+  /** Returns the remaining time of a lease, or undefined if the lease does not exist. */
   async leaseTimeToLive(id: LeaseId, signal: AbortSignal): Promise<LeaseTime | undefined> {
     const what = `read the remaining time of lease ${id.toString(16)}`;
     return this.#members.repeatable(what, signal, async (member, limits) => {
@@ -365,7 +368,7 @@ function said(error: unknown, text: string): boolean {
 
 /**
  * Returns the key that `txn()` reads to test an etcd member before writing. This key comes from the transaction,
- * because the etcd user may have no access to other keys.
+ * because the etcd user might not have access to other keys.
  */
 function keyOf({ compare, then }: Txn): string {
   const operation = then[0];

@@ -26,7 +26,8 @@ export interface Endpoint {
 
 /**
  * @param texts `http://host:port` or `https://host:port`; `host:port` has the same meaning as `http://host:port`
- * @throws PgcmError `usage` if an endpoint or a certificate is invalid. The message names every invalid endpoint.
+ * @throws PgcmError with the code `usage` if an endpoint or a certificate is invalid. The message names every invalid
+ * endpoint.
  */
 export function parseEndpoints(texts: readonly string[], tls: EtcdTls | undefined): readonly Endpoint[] {
   if (texts.length === 0)
@@ -70,8 +71,8 @@ function parseUrl(text: string): URL | undefined {
 }
 
 /**
- * Returns the port in the text, or 2379 if the text contains no port. The URL parser removes the default port of a
- * scheme (80 or 443), so this function also looks for a port in the text itself.
+ * Returns the port of an endpoint, 2379 by default. `url.port` is empty even for an explicit :80 (http) or :443
+ * (https), so this function also checks the unparsed `text`.
  */
 function portOf(text: string, url: URL): string {
   if (url.port !== '') return url.port;

@@ -6,7 +6,7 @@ export type FailureKind =
   | 'no-answer' // the connection broke, or etcd gave up: the request may have been executed
   | 'timed-out' // no answer in time: the request may have been executed
   | 'aborted' // the caller aborted the call: the request may have been executed
-  | 'refused' // etcd refused the request: another member would refuse it, too
+  | 'refused' // etcd refused the request: another etcd member would refuse it, too
   | 'bad-token'; // etcd did not accept the login token: the request may work with a new token
 
 /** Why a call to one etcd member failed. Used only in this folder: the client converts this error to a PgcmError. */
@@ -49,7 +49,7 @@ function kindOf({ code, details }: grpc.ServiceError): FailureKind {
     case grpc.status.UNAVAILABLE:
       return NOT_SENT.test(details) ? 'not-sent' : 'no-answer';
     case grpc.status.RESOURCE_EXHAUSTED:
-      // gRPC also uses this code for an answer that is too large. Then the request was executed.
+      // gRPC also uses this code for an answer that is too large. In that case, etcd has executed the request.
       return details.startsWith('etcdserver:') ? 'refused' : 'no-answer';
     case grpc.status.OK:
     case grpc.status.CANCELLED:
@@ -75,7 +75,7 @@ function explain(details: string): string {
   return (
     tidyGrpcError(details)
       .replace(/^Channel closed before call started$/, 'pgcm stopped the attempt to connect')
-      // 127.0.0.1 is the default of etcd-endpoints. So the administrator has probably forgotten to set this option.
+      // etcd-endpoints defaults to 127.0.0.1. If nothing listens there, the option was probably never set.
       .replace(
         /ECONNREFUSED (127\.0\.0\.1|\[?::1\]?):\d+$/,
         '$& (nothing listens there: set etcd-endpoints to the addresses of your etcd members)',

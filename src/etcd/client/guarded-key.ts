@@ -19,11 +19,11 @@ export type GuardedOutcome =
 /**
  * A key that is written with compare-and-swap: etcd applies a write only if nobody has changed the key since this
  * process last read or wrote it. So if the answer to a write is lost, it is safe to retry the write, even on another
- * etcd member. And if a frozen member applies a write late, this write cannot overwrite a newer value. If somebody else
- * has changed the key, this class reads the new revision and retries, which overwrites their change. Without such a
- * conflict, a write takes one round trip.
+ * etcd member. And if a frozen etcd member forwards a write late, that write cannot overwrite a newer value. Changes by
+ * other processes are not protected: on a conflict, this class reads the new revision and retries, which overwrites
+ * them. Without such a conflict, a write takes one round trip.
  *
- * Only one write may run at a time.
+ * The caller must not run two writes concurrently.
  */
 export class GuardedKey {
   readonly key: string;
@@ -48,8 +48,8 @@ export class GuardedKey {
   }
 
   /**
-   * @throws PgcmError `unavailable`, `timed-out`, `aborted`. The write may have been applied despite the error. If so,
-   * the next write notices that the revision has changed.
+   * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`. The write may have been applied despite
+   * the error. If so, the next write notices that the revision has changed.
    */
   async put(
     { value, lease, guard = [], also = [] }: GuardedWrite,

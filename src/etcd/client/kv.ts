@@ -86,8 +86,8 @@ export class Keyspace {
 }
 
 /**
- * Returns the exclusive upper bound of the keys with this prefix. If there is none, returns a zero byte, which etcd
- * treats as "unbounded" (see etcd's rpc.proto).
+ * Returns the exclusive upper bound of the keys with this prefix. If there is no such bound, returns a zero byte, which
+ * etcd treats as "unbounded" (see etcd's rpc.proto).
  */
 function endOfPrefix(prefix: Buffer): Buffer {
   let length = prefix.length;

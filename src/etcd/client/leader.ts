@@ -2,12 +2,18 @@ import { ClusterClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
 import { MemberFailure } from './failure.js';
 import type { Limits, Member } from './member.js';
 
-/** Checks that `member` answers. This works even if etcd has no leader. @throws MemberFailure if it does not answer */
+/**
+ * Checks that this etcd member answers. This works even if etcd has no leader. @throws MemberFailure if it does not
+ * answer
+ */
 export async function answers(member: Member, limits: Limits): Promise<void> {
   await new MaintenanceClient(member.within(limits)).status();
 }
 
-/** @throws MemberFailure `not-sent` if `member` is not the leader. The caller can then try another member. */
+/**
+ * Checks that `member` is the etcd leader. If not, throws a MemberFailure of the kind `not-sent`, so that the caller
+ * can try another member.
+ */
 export async function requireLeader(member: Member, limits: Limits): Promise<void> {
   const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
   if (leader !== header.member_id) {

@@ -14,10 +14,10 @@ const RETRY: Milliseconds = 200;
 const COUNTED = 0.9;
 
 /**
- * An etcd lease that is renewed until it is released. The signal `lost` is aborted before the lease can expire in etcd.
- * To guarantee this, the TTL is counted from when the last successful renewal was sent, not from when etcd answered. A
- * tenth of the TTL is kept as a safety margin. Times are measured on the monotonic clock. If somebody revokes the lease
- * in etcd, `lost` is aborted at the next renewal.
+ * An etcd lease that is renewed until it is released. If renewals keep failing, the AbortSignal `lost` fires before the
+ * lease can expire in etcd. To guarantee this, the TTL is counted from when the last successful renewal was sent, not
+ * from when etcd answered. A tenth of the TTL is kept as a safety margin. Times are measured on the monotonic clock. If
+ * somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -32,7 +32,7 @@ export class Lease {
   #keeping: Promise<void> = Promise.resolve();
   readonly #onClosed = (): void => this.#lose('the etcd client was closed');
 
-  /** @param ttl in seconds. @throws PgcmError if etcd does not create the lease */
+  /** Creates a lease with a TTL of `ttl` seconds, and starts renewing it. Throws a PgcmError on failure. */
   static async grant(etcd: LeaseCalls, ttl: number, signal: AbortSignal): Promise<Lease> {
     const sentAt = monotonic();
     const granted = await etcd.grantLease(ttl, signal);

@@ -20,7 +20,7 @@ export interface Limits {
 }
 
 /**
- * The clients of the library etcd3 make their calls through this object. Example:
+ * The client classes of the etcd3 library make their calls through this object. Example:
  * `new KVClient(member.within(limits)).range(...)`.
  */
 export type Caller = ICallable<Member>;
@@ -51,7 +51,7 @@ export class Member {
     this.url = endpoint.url;
     this.#endpoint = endpoint;
     this.#options = options;
-    // Every call listens to this signal, and Node warns if there are more than ten listeners.
+    // Every call listens to this signal, and Node.js warns if there are more than ten listeners.
     setMaxListeners(0, this.#closed.signal);
   }
 
@@ -75,7 +75,7 @@ export class Member {
     return this.#closed.signal;
   }
 
-  /** The next call opens a new connection. Calls and streams on the old connection continue. */
+  /** Makes the next call open a new connection. Calls and streams on the old connection continue. */
   reconnect(): void {
     this.#channel?.close();
     this.#channel = undefined;
@@ -142,7 +142,10 @@ export class Member {
     return metadata;
   }
 
-  /** All waiting calls share one login, so aborting one call must not cancel the login. */
+  /**
+   * Returns the login token, and logs in if there is none. All waiting calls share one login, so aborting one call must
+   * not cancel the login.
+   */
   #sharedToken(limits: Limits): Promise<string> {
     const { auth } = this.#options;
     if (auth === undefined) return Promise.resolve('');
@@ -225,13 +228,13 @@ interface ExchangeLimits {
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
   readonly dialTimeout: Milliseconds;
-  /** Set if a connection may have to be opened first. */
+  /** The gRPC channel of the call. If it is given, it must be connected within `dialTimeout`. */
   readonly channel?: grpc.Channel | undefined;
 }
 
 /**
- * Runs a call within the limits. Does not use the deadlines of gRPC, because they depend on the wall clock, which can
- * jump. Also, gRPC has no deadline for connecting, which can take two minutes.
+ * Runs a call, and cancels it on a timeout or an abort. Does not use the deadlines of gRPC, because they depend on the
+ * wall clock, which can jump. Also, gRPC has no deadline for connecting, which can take two minutes.
  *
  * @throws MemberFailure
  */

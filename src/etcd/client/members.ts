@@ -15,15 +15,16 @@ export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
  */
 const ROUND_PAUSE: Milliseconds = 50;
 
-/** A member that has answered within this time is assumed to work. */
+/** An etcd member that has answered this recently is assumed to be alive. */
 const FRESH: Milliseconds = 500;
 
-/** How often the list of members is read. */
+/** How often pgcm reads etcd's member list. */
 const LIST_INTERVAL: Milliseconds = 60_000;
 
 /**
- * The members of an etcd cluster. Any of them can serve a request. All requests go to the same member while it answers.
- * If this member is slow, the next member is asked as well. The member that answers first is used from then on.
+ * The members of an etcd cluster. Any of them can serve a request. All requests go to the same member for as long as it
+ * keeps answering. If this member is slow, the next member is asked as well. The member that answers first is used from
+ * then on.
  */
 export class Members {
   #members: readonly Member[];
@@ -79,8 +80,9 @@ export class Members {
   }
 
   /**
-   * For calls that are safe to repeat: reads, and writes that do no harm if they are applied twice.
-   * @throws PgcmError `unavailable`, `timed-out`, `aborted`
+   * Sends a call, and retries it on other members if necessary. Use this only for reads, and for writes that do no harm
+   * if they are applied twice.
+   * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`
    */
   async repeatable<T>(
     what: string,
@@ -92,8 +94,8 @@ export class Members {
   }
 
   /**
-   * Sets the order of preference: the host with the lowest `rank` is tried first. If a member that is preferred over
-   * the current one answers `probe`, switches to it right away.
+   * Sets the order of preference: the host with the lowest `rank` is tried first. Also probes the members that have a
+   * lower rank than the current member, and switches to the first one that answers.
    */
   async prefer(
     rank: (host: string) => number,
@@ -143,7 +145,7 @@ export class Members {
   }
 
   /**
-   * For calls that must not be repeated. First tests the member with `probe`, so that the call is not sent to a frozen
+   * Sends a call at most once. First tests the current member with `probe`, so that the call is not sent to a frozen
    * member. Skips this test if the member has just answered another call.
    * @throws PgcmError `in-doubt` if the call was sent but not answered; otherwise the same codes as `repeatable`
    */

@@ -47,7 +47,7 @@ export class LeasedRegistration<T> implements Registration<T> {
   readonly #options: RegistrationOptions<T>;
   readonly #log: Log;
   readonly #key: GuardedKey;
-  /** Wakes up `#write` when the state or the key has changed. */
+  /** Wakes up `#write` when there is a new state, or when the watch reports a change in etcd. */
   readonly #changed = new WakeUp();
   /** The newest state, serialised. */
   #wanted: string | undefined;
@@ -83,7 +83,10 @@ export class LeasedRegistration<T> implements Registration<T> {
     }
   }
 
-  /** Publishes until the lease is lost or the signal is aborted. If the signal is aborted, deletes the key. */
+  /**
+   * Keeps the key up to date until the lease is lost or the signal is aborted. If the signal is aborted, deletes the
+   * key.
+   */
   async #keep(lease: Lease, signal: AbortSignal): Promise<void> {
     const { lost } = lease;
     const stop = new AbortController();
@@ -182,8 +185,8 @@ export class LeasedRegistration<T> implements Registration<T> {
 const TAKEN: Backoff = { min: 1_000, max: 10_000 };
 
 /**
- * Decides whether a registration must be written again. It compares our last write with what the watch reports. The
- * watch may report our write before etcd has acknowledged it.
+ * Decides whether the key must be written again. It compares our last write with what the watch reports. The watch may
+ * report our write before etcd has acknowledged it.
  */
 export class RegisteredKey {
   #written: { readonly text: string; readonly revision: Revision } | undefined;
@@ -200,7 +203,7 @@ export class RegisteredKey {
     return this.#written?.revision;
   }
 
-  /** Another process has overwritten the key. */
+  /** Whether another process has overwritten the key. */
   get isTaken(): boolean {
     return this.#isLost() && this.#seen?.kv !== undefined;
   }

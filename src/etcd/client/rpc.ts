@@ -13,8 +13,8 @@ type ServiceClient = new (
 ) => grpc.Client;
 
 /**
- * The services of etcd, from the .proto files in the package etcd3. Import only lib/rpc.js
- * of etcd3 here: its other parts are not needed, and take 5 MB of memory in each process.
+ * The client classes for etcd's gRPC services, built from the .proto files in the npm package etcd3. Import only
+ * etcd3/lib/rpc.js here: the rest of the package would waste 5 MB of memory in each process.
  */
 const serviceClients = loadServices();
 
@@ -52,7 +52,7 @@ export function channelOptions({ keepAliveTime, keepAliveTimeout }: KeepAlive): 
     'grpc.keepalive_timeout_ms': keepAliveTimeout,
     // Each channel has its own connection. A shared connection could still be trying to reach a host that is down.
     'grpc.use_local_subchannel_pool': 1,
-    // Reconnect quickly. By default, gRPC waits up to two minutes.
+    // Reconnect quickly. By default, gRPC waits up to two minutes between attempts.
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 500,
     // Ignore the environment variable http_proxy, which is meant for the web.

@@ -12,7 +12,7 @@ export interface WatchRequest {
   readonly start_revision: string;
 }
 
-/** One watch on the stream. It only receives its own events. */
+/** One etcd watch on a `SharedStream`. It does not receive the events of the other watches. */
 export interface Watcher {
   readonly request: WatchRequest;
   /** @param revision the current revision on the etcd member */
@@ -89,7 +89,7 @@ export class SharedStream {
     }
     if (this.#watchers.size === 0 && this.#asked.every((one) => one === undefined))
       this.end(
-        new MemberFailure('aborted', this.#member.url, 'pgcm no longer watches any key on this member'),
+        new MemberFailure('aborted', this.#member.url, 'pgcm no longer watches any key on this etcd member'),
       );
   }
 
@@ -183,7 +183,7 @@ const INTERVAL: Milliseconds = 2_000;
 /** The timeout for a progress request. It is generous, so that a busy etcd member is not mistaken for a frozen one. */
 const TIMEOUT: Milliseconds = 1_500;
 
-/** Whether a member answers progress requests. etcd versions before 3.4 never do. */
+/** Whether an etcd member answers progress requests. etcd versions before 3.4 never do. */
 interface Habit {
   answers: 'not-known' | 'yes' | 'never';
 }
@@ -228,7 +228,7 @@ class SignOfLife {
       // case the member is frozen, but assume from now on that it runs an old version. Later streams to this member
       // have no timeout until it answers a progress request.
       if (this.#habit.answers === 'not-known') this.#habit.answers = 'never';
-      this.#onSilence(`this member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
+      this.#onSilence(`this etcd member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });
   }
 }

@@ -11,7 +11,7 @@ export class View {
   #asOf: Revision = -1n;
   #keys = new Map<string, KeyValue>();
 
-  /** The revision of this state. */
+  /** The etcd revision up to which this view is current. */
   get asOf(): Revision {
     return this.#asOf;
   }
@@ -52,7 +52,7 @@ export class View {
    * ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
-    // The watch has delivered changes during the read. So this view cannot be compared with the result of the read.
+    // If the watch delivered changes during the read, this view cannot be compared with the result of the read.
     if (this.#asOf !== before) return false;
     return keys.some((kv) => kv.modRevision <= before && !this.#has(kv));
   }
@@ -62,7 +62,7 @@ export class View {
     return known?.modRevision === modRevision && known.value.equals(value);
   }
 
-  /** Applies the changes that are newer than this state. @returns whether there were any */
+  /** Applies the changes that are newer than this view. @returns whether there were any */
   apply(changes: readonly Change[]): boolean {
     // All changes of a transaction share one revision. Save `asOf` now, or the loop would apply only the first of them.
     const known = this.#asOf;

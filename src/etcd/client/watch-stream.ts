@@ -10,7 +10,7 @@ export type Change =
   | { readonly kind: 'delete'; readonly key: string; readonly modRevision: Revision };
 
 export interface WatchStream {
-  /** The member that serves this watch. */
+  /** The URL of the etcd member that serves this watch. */
   readonly url: string;
   /** Resolves when the watch ends. The value says why it ended. Never rejects. */
   readonly ended: Promise<MemberFailure>;
@@ -26,7 +26,7 @@ export interface WatchStream {
  * The watch ends when the member loses its leader (`hasleader` in etcd) or stops answering heartbeats (etcd's progress
  * requests). Heartbeats are needed because a frozen member keeps its connection open.
  *
- * @param limits the timeout applies until etcd confirms the watch; the signal ends the watch at any time
+ * @param limits `timeout` limits the wait for etcd to confirm the watch. `signal` can abort the watch at any time.
  * @returns the watch, after etcd has confirmed it
  * @throws MemberFailure
  */
@@ -68,7 +68,7 @@ export async function openWatch(
   try {
     await member.exchange<undefined>(limits, (resolve, reject) => {
       confirm = (revision) => {
-        // If the member lags behind, this watch would report nothing until the member has reached `from`.
+        // Reject an etcd member that lags behind: the watch would stay silent until the member caught up.
         if (revision >= request.from - 1n) resolve(undefined);
         else reject(new MemberFailure('no-answer', member.url, whyBehind(revision, request.from)));
       };
@@ -95,7 +95,7 @@ function whyBehind(revision: Revision, from: Revision): string {
 
 const streams = new WeakMap<Member, Promise<SharedStream>>();
 
-/** All watches of a client on one member share a stream. */
+/** Returns the gRPC stream that all watches on this etcd member share. Opens a new one if necessary. */
 async function streamOf(member: Member, timeout: number): Promise<SharedStream> {
   for (;;) {
     const known = streams.get(member);
@@ -125,7 +125,7 @@ function createRequest(
 
 function parseEvent(keyspace: Keyspace, event: IWatchResponse['events'][number]): Change {
   const kv = keyspace.parse(event.kv);
-  // etcd sends `DELETE`, although etcd3 declares the value as `Delete`.
+  // etcd sends `DELETE`, although the etcd3 library declares the value as `Delete`.
   return (event.type as string).toUpperCase() === 'DELETE'
     ? { kind: 'delete', key: kv.key, modRevision: kv.modRevision }
     : { kind: 'put', kv };

@@ -37,8 +37,8 @@ export interface Followed {
   /** The etcd revision as of which `kvs` is current. */
   readonly revision: Revision;
   /**
-   * True if etcd was restored from a backup or recreated since the previous call to `onState`. The data may then be
-   * older than in that call. Do not compare its revision with earlier revisions.
+   * True if etcd was restored from a backup or recreated since the previous call to `onState`. The keys may then have
+   * reverted to older values, and `revision` cannot be compared with earlier revisions.
    */
   readonly restored: boolean;
 }
@@ -160,7 +160,7 @@ class Follower {
   async #untilTrouble(watch: WatchStream, polling: Promise<undefined>): Promise<MemberFailure | undefined> {
     // When the client switches to another etcd member, reopen the watch there. The old member may be frozen.
     const leave = (url: string): void => {
-      if (url !== watch.url) watch.close(`this member answers too slowly, so pgcm now uses ${url}`);
+      if (url !== watch.url) watch.close(`this etcd member answers too slowly, so pgcm now uses ${url}`);
     };
     const stay = this.#etcd.onMove(leave);
     leave(this.#etcd.url);

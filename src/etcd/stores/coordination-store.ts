@@ -43,7 +43,7 @@ export const memberReport = new JsonRecord<MemberReport>(
   4_096,
   object({
     name: name('The name of the member.'),
-    state: text(64, 'The state of its PostgreSQL.'),
+    state: text(64, 'The state of PostgreSQL on the member.'),
     primary_of: count(
       'The timeline on which the member is the primary. It is 0 if the member is not a primary, or if its disk hangs.',
     ),
@@ -73,7 +73,7 @@ export const moveRequest = new JsonRecord<MoveRequest>(
     id: id('The id of the switchover.'),
     from: name('The primary at the time of the request.'),
     timeline: count('The timeline of that primary.'),
-    to: name('The next primary.'),
+    to: name('The member that should become the primary.'),
   }),
 );
 
@@ -84,7 +84,7 @@ const folder = {
   maintenance: `${keys.coordination}maintenance`,
 } as const;
 
-/** After this time, etcd deletes the last report of a dead member. Failover does not wait for this. */
+/** How long etcd keeps the last status report of a dead member. A failover does not wait for the report to expire. */
 const REPORT_TTL: Milliseconds = 10_000;
 
 export class EtcdCoordinationStore implements CoordinationStore {

@@ -32,7 +32,7 @@ const json = z.object({
   claimed: count('The timeline that is reserved for this promotion, or 0 if there is none.'),
   entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
     description:
-      'The members that have every acknowledged commit, including the primary. Each name has a value: the WAL position ' +
+      'The primary and the standbys that have every acknowledged commit. Each member name maps to the WAL position ' +
       'at which this member was added.',
   }),
   highest: timeline('The highest timeline that was ever reserved.'),

@@ -30,7 +30,7 @@ export const finding = object({
   way_out: text(1_000, 'What the administrator can do. May be empty for a notice.'),
 });
 
-/** @param description says which command has this exit status */
+/** The schema of a field that holds an exit status. `description` is the documentation of that field. */
 export function exitStatus(description: string): z.ZodNumber {
   return z.number().int().min(0).max(255).meta({ description });
 }
@@ -45,12 +45,12 @@ export const switchoverReport = new JsonRecord(
   1_400_000,
   object({
     id: id('The id of the switchover.'),
-    host: text(256, 'The host on which the command ran.'),
-    pid: count('The process id of the command.'),
+    host: text(256, 'The host on which pgcm failover ran.'),
+    pid: count('The process id of pgcm failover.'),
     started_at: date('When the switchover began.'),
     elapsed_ms: duration('How long the switchover took.'),
     outcome: text(64, 'The result in one word.'),
-    status: exitStatus('The exit status of the command.'),
+    status: exitStatus('The exit status of pgcm failover.'),
     message: text(8_000, 'The result, and the state of the cluster afterwards.'),
     from: member.optional().meta({ description: 'The primary at the start. Omitted if unknown.' }),
     to: member.optional().meta({ description: 'The new primary. Omitted if unknown.' }),
@@ -75,8 +75,8 @@ export const switchoverReport = new JsonRecord(
 );
 
 /**
- * How many reports are kept. It is also the most that `add` deletes at once, so it must stay below etcd's limit of 128
- * operations per transaction.
+ * How many reports are kept. `add` also deletes up to this many old reports in one transaction, so the number must stay
+ * below etcd's limit of 128 operations per transaction.
  */
 const KEPT = 100;
 
@@ -84,8 +84,9 @@ const KEPT = 100;
  * The reports of finished switchovers in etcd, in the order in which etcd received them. They are not sorted by
  * timestamp, because clocks can jump.
  *
- * The report is the only thing that a switchover writes without holding the failover lock. By then, the lock has
- * already been released or lost. Each report has its own key, so no switchover overwrites the report of another one.
+ * The report is the only thing that a switchover writes without holding the failover lock. The switchover writes it at
+ * the very end, after it has released or lost the lock. Each report has its own key, so no switchover overwrites the
+ * report of another one.
  */
 export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   readonly #etcd: Etcd;
@@ -112,11 +113,15 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
     return { reports: values, problems };
   }
 
-  /** First reads only the keys, because a report is several kilobytes long and there is usually no new one. */
+  /**
+   * Returns the reports added since the etcd revision `after`. It reads only the keys first, because a report is
+   * several kilobytes long and there is usually no new one.
+   */
   async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews> {
     const { kvs, revision } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const newest = newestFirst(kvs);
-    // After a restore from a backup, etcd continues with a lower revision.
+    // Return only the newest report if `after` is undefined, or if etcd's revision has gone backwards (after a restore
+    // from a backup).
     const isAfter = after !== undefined && revision >= after;
     const wanted = isAfter ? newest.filter((kv) => kv.createRevision > after) : newest.slice(0, 1);
     const reader = new RecordReader(switchoverReport, keys.history);

@@ -7,8 +7,8 @@ import type { KeyValue } from '../client/kv.js';
 export { object, sparse } from '../../util/wire-object.js';
 
 /**
- * A JSON document in etcd, or one that a command prints. One zod schema validates the JSON, and converts it to and from
- * TypeScript types. docs/records.md is generated from this schema.
+ * The format of a JSON document that pgcm stores in etcd or prints as command output. One zod schema validates the
+ * JSON, and converts it to and from TypeScript types. docs/records.md is generated from this schema.
  */
 export class JsonRecord<T, Json = unknown> {
   /** What error messages call this record, for example `pause request`. */
@@ -85,7 +85,9 @@ function shorten(value: string, max: number): string {
   return line.length > max ? `${line.slice(0, max - 3)}...` : line;
 }
 
-/** The form of an id. Ids are used in keys of etcd, and in names that pgcm creates in other programs. */
+/**
+ * Matches a valid id. Ids become part of etcd keys, and of the names of objects that pgcm creates in other programs.
+ */
 export const ID = /^[A-Za-z0-9][A-Za-z0-9._:@-]{0,127}$/;
 
 export function id(description: string): z.ZodString {
@@ -154,8 +156,8 @@ export interface RecordReading<T> {
 type Parsed<T> = { readonly value: T } | { readonly problem: string };
 
 /**
- * Reads all records under a prefix. It parses only keys that have changed since the last call. This saves work, because
- * a command that watches 200 proxies receives all 200 records whenever one of them changes.
+ * Parses all records under an etcd key prefix, and caches each result until the record changes. This saves work,
+ * because a command that watches 200 proxies receives all 200 records whenever one of them changes.
  */
 export class RecordReader<T> {
   readonly #record: JsonRecord<T>;

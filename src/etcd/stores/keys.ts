@@ -1,6 +1,6 @@
 /**
  * The etcd keys of pgcm, without the prefix from the option etcd-namespace. The keys for the primary's address and the
- * failover lock are not listed here, because the option etcd-postgres-master-key sets them.
+ * failover lock are not listed here, because their names come from the option etcd-postgres-master-key.
  */
 export const keys = {
   topology: '/pgcm/topology',

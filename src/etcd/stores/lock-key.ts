@@ -6,9 +6,10 @@ import type { KeyValue } from '../client/kv.js';
 import { count, id, JsonRecord, object, text } from './json-record.js';
 
 /**
- * The failover lock allows only one switchover at a time. pgcm shares it with its predecessor pgsql-cluster-manager, so
- * the keys follow the format of etcd's Go client (package concurrency). Everybody who wants the lock writes the key
- * `<prefix>/<lease in hexadecimal>`. The writer of the oldest key holds the lock.
+ * Returns the etcd key with which a process requests the failover lock. This lock allows only one switchover at a time.
+ * pgcm shares it with its predecessor pgsql-cluster-manager, so the keys follow the format of etcd's Go client (package
+ * concurrency). Everybody who wants the lock writes the key `<prefix>/<lease in hexadecimal>`. The writer of the oldest
+ * key holds the lock.
  */
 export function lockKey(masterKey: string, lease: LeaseId): string {
   return `${lockPrefix(masterKey)}${lease.toString(16)}`;
@@ -18,7 +19,7 @@ export function lockPrefix(masterKey: string): string {
   return `${masterKey}/`;
 }
 
-/** @param keys all keys under the prefix */
+/** Returns the key that holds the lock, given all keys under `lockPrefix()`. */
 export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
   return keys.reduce<KeyValue | undefined>(
     (first, kv) => (first === undefined || kv.createRevision < first.createRevision ? kv : first),
@@ -72,7 +73,7 @@ export function describeOwner(owner: KeyValue): string {
   return `${who} (key ${quote(owner.key)}, created at revision ${owner.createRevision}, lease ${owner.lease.toString(16)})`;
 }
 
-/** @param keys all keys under the prefix; the key of this switchover is no longer among them */
+/** @param keys all keys under `lockPrefix()`; the key of this switchover is no longer among them */
 export function lockLostError(etcd: string, key: string, keys: readonly KeyValue[]): PgcmError {
   const owner = ownerOf(keys);
   const now =

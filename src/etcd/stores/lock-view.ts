@@ -11,12 +11,15 @@ import { describeHolder, lockPrefix, ownerOf, parseHolder } from './lock-key.js'
 
 const LOOK_INTERVAL: Milliseconds = 250;
 
-/** etcd rounds the remaining time of a lease to whole seconds. */
+/** The tolerance for comparing expiry times, because etcd rounds the remaining TTL of a lease to whole seconds. */
 const ROUNDING: Milliseconds = 1_100;
 
 export type LeaseLookCalls = Pick<Etcd, 'name' | 'get' | 'getPrefix' | 'leaseTimeToLive' | 'repeatableTxn'>;
 
-/** Shows who holds the failover lock, and removes the lock of a dead switchover. */
+/**
+ * Shows who holds the failover lock, which prevents concurrent switchovers. Can also remove the lock if the process
+ * that holds it has died.
+ */
 export class EtcdLockView implements LockView {
   readonly #etcd: LeaseLookCalls;
   readonly #masterKey: string;
@@ -38,8 +41,8 @@ export class EtcdLockView implements LockView {
     if (kv === undefined) return 'gone';
     const lease = kv.lease === 0n ? 'ended' : await this.#watchLease(kv.lease, signal);
     if (lease === 'renewed') return 'alive';
-    // The key has no lease, or its lease is no longer being renewed, so delete it. If the lease has expired, etcd has
-    // already deleted the key.
+    // The key has no lease, or its lease is no longer being renewed, so delete the key. If the lease has expired, etcd
+    // has already deleted the key.
     const compare = [{ key: lock.key, createRevision: lock.revision }];
     const then = [{ delete: lock.key }];
     const { succeeded } = await this.#etcd.repeatableTxn({ compare, then }, signal);

@@ -20,8 +20,8 @@ const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
  * The failover lock, which allows only one switchover at a time. The option etcd-postgres-master-key sets the
- * prefix of its keys. pgcm's predecessor pgsql-cluster-manager uses the same keys, so it cannot run a failover
- * during a switchover of pgcm, and vice versa. See lock-key.ts.
+ * prefix of its keys. pgcm's predecessor pgsql-cluster-manager uses the same keys, so the two programs cannot move the
+ * primary at the same time. See lock-key.ts.
  */
 export class EtcdFailoverLock implements FailoverLock {
   readonly #etcd: Etcd;
@@ -70,8 +70,8 @@ export class EtcdFailoverLock implements FailoverLock {
   }
 
   /**
-   * Waits until our key is the oldest, which means that we hold the lock.
-   * @throws PgcmError `lock-held` if `signal` aborted the wait, `lock-lost` if our lease or key is gone
+   * Waits until we hold the lock. Each process that wants the lock writes its own key, and the oldest key wins.
+   * @throws PgcmError with the code `lock-held` (`signal` aborted the wait) or `lock-lost` (our lease or key is gone)
    */
   async #waitForTurn(key: string, lease: Lease, signal: AbortSignal): Promise<KeyValue> {
     const { lost } = lease;
@@ -137,7 +137,7 @@ export class EtcdFailoverLock implements FailoverLock {
       await lease.release(new AbortController().signal);
       return error;
     } catch (cleanup) {
-      const left = `pgcm could not delete its key of the failover lock (etcd deletes this key within ${formatDuration(lease.ttl)})`;
+      const left = `pgcm could not delete its failover lock key (etcd deletes this key within ${formatDuration(lease.ttl)})`;
       return new PgcmError(
         error instanceof PgcmError ? error.code : 'internal',
         `${describeError(error)}; ${left}: ${describeError(cleanup)}`,
@@ -157,7 +157,7 @@ function lostError(lease: Lease): PgcmError {
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
-  /** A write that needs the lock succeeds only if this key still exists and was not recreated. */
+  /** Our lock key in etcd. A write that needs the lock succeeds only if this key still exists and was not recreated. */
   readonly key: string;
   readonly revision: Revision;
   readonly #lease: Lease;
@@ -201,8 +201,8 @@ export class EtcdHeldLock implements HeldLock {
   }
 
   /**
-   * Read this property again before each action that needs the lock. Each read checks whether the lease has expired
-   * (see Lease.lost).
+   * A signal that is aborted when the lock is lost. Read this property again before each action that needs the lock,
+   * because each read checks whether the lease has expired (see Lease.lost).
    */
   get lost(): AbortSignal {
     this.#lease.check();

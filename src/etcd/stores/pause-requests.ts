@@ -42,8 +42,8 @@ export const pauseRequest = new JsonRecord(
 );
 
 /**
- * The etcd key through which a switchover asks all proxies to pause their clients. The request is written under the
- * lease of the failover lock. So if the switchover dies, etcd deletes the request.
+ * The etcd key through which a switchover asks all proxies to pause their clients. The key uses the same etcd lease as
+ * the failover lock. If the process that runs the switchover dies, the lease expires, and etcd deletes the key.
  */
 export class EtcdPauseRequests implements PauseRequests {
   readonly #etcd: Etcd;

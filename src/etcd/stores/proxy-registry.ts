@@ -114,7 +114,7 @@ export const seenProxy = new JsonRecord(
   }),
 );
 
-/** The proxies that are registered in etcd, and those that were registered before. */
+/** Lists the proxies that are registered in etcd now, and those that were registered in the past. */
 export class EtcdProxyRegistry implements ProxyRegistry {
   readonly #etcd: Etcd;
   readonly #options: ReadOptions;
@@ -180,8 +180,9 @@ export interface ProxyIdentity {
 }
 
 /**
- * The registration of this proxy. It also adds the proxy to the list of known proxies.
- * @throws PgcmError `usage` for an id that cannot be part of a key
+ * Creates this proxy's registration, an etcd key with a lease. A second, permanent key keeps the proxy known after the
+ * lease expires.
+ * @throws PgcmError `usage` if proxy-id is not valid as part of an etcd key
  */
 export function proxyRegistration(
   etcd: Etcd,

@@ -11,7 +11,7 @@ import { follow, type ReadOptions } from '../client/watch.js';
 export interface RouteStoreOptions extends ReadOptions {
   /** The key that holds the route (option etcd-postgres-master-key). It does not include the etcd-namespace prefix. */
   readonly key: string;
-  /** Whether clients may be sent to this address (route-allow). The default allows every address. */
+  /** Whether clients may be sent to this address (option route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;
   /** Called when `follow` has a problem with etcd. */
   readonly onTrouble?: (() => void) | undefined;

@@ -164,8 +164,8 @@ export class EtcdTopologyStore implements TopologyStore {
       return written ? { kind: 'published', revision: kv.modRevision } : undefined;
     }
     const routeKv = await this.#get(this.#options.routeKey, signal);
-    // If both keys have the same revision, one transaction has written them. If they also have the values that
-    // publish() sent, then one of its earlier attempts succeeded.
+    // If the topology key and the route key have the same revision, they were written in the same transaction. If they
+    // also have the values that publish() sent, then one of its earlier attempts succeeded.
     if (
       written &&
       routeKv?.modRevision === kv.modRevision &&

@@ -29,11 +29,11 @@ export interface AdoptOptions {
   readonly topologies: Pick<TopologyStore, 'read'>;
   /** Inspects this node's data directory. Works even if PostgreSQL is stopped. */
   readonly ownData: (signal: AbortSignal) => Promise<OwnData>;
-  /** A record in etcd lists who may be promoted. Returns the newest version that this node has seen, if any. */
+  /** Returns the newest version of the entitlement record that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
    * True if pgcm runs PostgreSQL on all members. In that case, standbys may stay up during `pgcm adopt`, because pgcm
-   * needs a valid record to promote one. A primary on another node must still be stopped.
+   * needs a valid record to promote one. But no other node may be running as a primary.
    */
   readonly isNative: boolean;
   /** If this is true, nothing is written. */
@@ -43,10 +43,10 @@ export interface AdoptOptions {
 }
 
 /**
- * A record in etcd lists the members that may be promoted. `pgcm adopt` replaces this record if it was lost. With the
- * new record, only this node may be promoted. Commits that exist only on another member are lost. If another member
- * still accepted writes, there would be two primaries. So all other members must be down, and must stay down until this
- * node is the primary.
+ * Implements `pgcm adopt`, which replaces a lost entitlement record (the list in etcd of members that may be promoted).
+ * With the new record, only this node may be promoted. Commits that exist only on another member are lost. If another
+ * member still accepted writes, there would be two primaries. So all other members must stay down until this node is
+ * the primary (for an exception, see `isNative`).
  *
  * @throws PgcmError `refused` with the reason and what to do
  */
@@ -68,13 +68,13 @@ export async function adopt(options: AdoptOptions, signal: AbortSignal): Promise
   const record = newRecord(node, reading, own, seen, topology);
   if (options.dryRun) {
     say(`without --dry-run, pgcm would write this record: ${describe(record)}`);
-    say('pgcm would also delete the published topology. pgcm supervise would then publish a new topology');
+    say('pgcm would also delete the member list (topology) in etcd. pgcm supervise would publish a new one');
     return;
   }
   say(`pgcm writes this record: ${describe(record)}`);
   await write(options, record, reading, signal);
   say(
-    'the record is written. pgcm has also deleted the published topology. pgcm supervise publishes a new topology',
+    'the record is written. pgcm has also deleted the member list (topology) in etcd. pgcm supervise will publish a new one',
   );
   say(
     `now only ${node} may be promoted. Wait until ${node} is the primary, and then start the other members. ` +
@@ -130,7 +130,7 @@ async function requireOthersDown(
   if (!topology.quorum) {
     throw refused(
       'the cluster manager has no quorum on this node, so it does not know whether the other members are down. The other ' +
-        'members may run in another partition of the network. Start a majority of the nodes, or remove the lost nodes ' +
+        'members might be running in another network partition. Start a majority of the nodes, or remove the lost nodes ' +
         'from the cluster manager',
     );
   }
@@ -195,8 +195,8 @@ async function checkDown(
 
 /**
  * Members that are down may have seen newer records than this node. A member ignores a record if it has already seen a
- * higher counter (the record's version number) or timeline. Also, no timeline may be used twice. So the new record
- * advances both numbers by a safety margin.
+ * higher counter (the record's version number) or timeline. Also, a timeline ID must never be reused. So the new record
+ * adds these safety margins to the highest timeline and the counter.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

@@ -8,7 +8,7 @@ import { monotonic, timerSpan } from '../../util/clock.js';
  */
 export type PauseReason = `request:${string}` | 'api' | 'hold';
 
-/** The reason without the id of the switchover, for metrics. */
+/** A `PauseReason` without the switchover id. It is used in metrics. */
 export type PauseKind = (typeof pauseKinds)[number];
 
 export const pauseKinds = ['request', 'api', 'hold'] as const;
@@ -23,8 +23,8 @@ export interface ActivePause {
   readonly endsAt: Milliseconds;
   /**
    * A strict pause waits for open transactions, and pauses either all PgBouncers or none.
-   * A non-strict pause is used when the primary is lost. It does not wait, and pauses every PgBouncer that can be
-   * reached.
+   * A non-strict pause is used when the primary is lost. It does not wait for transactions. It pauses every PgBouncer
+   * that can be reached.
    */
   readonly isStrict: boolean;
   /** For each PgBouncer, the databases that pointed to the primary when the pause began. */
@@ -71,8 +71,8 @@ export class ActivePauses {
   }
 
   /**
-   * Call this before a RESUME. During a pause, a periodic check repeats the PAUSE in case PgBouncer has restarted. This
-   * call stops that check from sending PAUSE, even if the RESUME fails.
+   * Marks all pauses as incomplete. Call this before a RESUME. While a pause is complete, a periodic check sends PAUSE
+   * again, in case PgBouncer has restarted. After this call, the check no longer does so, even if the RESUME fails.
    */
   markIncomplete(): void {
     for (const pause of this.#all) pause.complete = false;

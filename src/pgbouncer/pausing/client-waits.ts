@@ -8,7 +8,7 @@ interface Sample {
   readonly at: Milliseconds;
 }
 
-/** Measures how many clients wait in a pause, and for how long. */
+/** Measures how many clients wait while PgBouncer is paused, and for how long. */
 export class ClientWaits {
   readonly #samples = new Map<Bouncer, Sample>();
   #longest: Milliseconds = 0;

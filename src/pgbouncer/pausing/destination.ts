@@ -9,7 +9,7 @@ import type { ActivePause } from './active-pauses.js';
 
 const CHECK_INTERVAL: Milliseconds = 10;
 
-/** The names of the databases whose host is the primary. @param primary undefined if the primary is not known */
+/** The names of the PgBouncer databases that point to the primary. The set is empty if the primary is unknown. */
 export function leadingTo(
   primary: Address | undefined,
   databases: readonly BouncerDatabase[],
@@ -66,9 +66,9 @@ async function findObstacle(
 }
 
 /**
- * Checks whether a PgBouncer has read the config file with the new primary. One RELOAD changes all databases together.
- * So it is enough to find one database that has moved from the old primary to the new primary. Databases with a fixed
- * host do not matter.
+ * Returns undefined if PgBouncer has loaded a configuration that points to the new primary, or else a text that says
+ * what is wrong. One RELOAD changes all databases together. So it is enough to find one database that has moved from
+ * the old primary to the new primary. Databases with a hard-coded host do not matter.
  */
 function findMismatch(
   databases: readonly BouncerDatabase[],

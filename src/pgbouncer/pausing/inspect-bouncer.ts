@@ -59,7 +59,7 @@ export async function inspectBouncer(
 
 /**
  * Finds the databases with session pooling. A database has its own pool mode or the default one. The pool mode can also
- * be overridden per user, so this function checks SHOW POOLS too.
+ * be overridden per user, so this function also checks the effective mode of each pool (SHOW POOLS).
  */
 function sessionPooled(
   databases: readonly BouncerDatabase[],

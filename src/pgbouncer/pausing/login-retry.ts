@@ -6,17 +6,17 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 
 /**
- * After a failed login, PgBouncer waits for server_login_retry (15 s by default) before it tries again. This class
- * shortens the setting during a pause, so that PgBouncer reaches the new primary quickly. Some time after the RESUME,
- * it restores the original value. The methods must not be called concurrently.
+ * If PgBouncer fails to log in to PostgreSQL, it waits for server_login_retry (15 s by default) before it tries again.
+ * This class shortens the setting during a pause, so that PgBouncer reaches the new primary quickly. Some time after
+ * the RESUME, it restores the original value. The methods must not be called concurrently.
  */
 export class LoginRetry {
   readonly #log: Log;
   /** The time limit for each command that restores the value. */
   readonly #timeout: Milliseconds;
   /**
-   * The original server_login_retry of each PgBouncer where it is now shortened. The value is undefined if an earlier
-   * pgcm process had already shortened it.
+   * Maps each PgBouncer with a shortened server_login_retry to the original value. That value is unknown (undefined) if
+   * an earlier pgcm process had already shortened the setting.
    */
   readonly #short = new Map<Bouncer, string | undefined>();
 
@@ -38,7 +38,7 @@ export class LoginRetry {
     await bouncer.set('server_login_retry', LOGIN_RETRY_WHILE_PAUSED, signal);
   }
 
-  /** Never rejects. */
+  /** Restores the original server_login_retry on each PgBouncer. Logs errors instead of throwing them. */
   async restore(signal: AbortSignal): Promise<void> {
     for (const [bouncer, value] of this.#short) {
       // The original value is not known here. The next RELOAD restores it.

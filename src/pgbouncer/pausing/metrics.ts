@@ -3,7 +3,7 @@ import { monotonic } from '../../util/clock.js';
 import { kindOfPause, pauseKinds, type PauseKind } from './active-pauses.js';
 import type { PauseManager } from './pause-manager.js';
 
-/** The metrics of a pause manager. */
+/** Prometheus metrics about the pausing of PgBouncer's clients. */
 export function pauseMetrics(
   pauses: Pick<PauseManager, 'status' | 'begun' | 'expired' | 'endsAt'>,
 ): readonly Metric[] {

@@ -94,9 +94,9 @@ export class PauseExecutor {
     }
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
-      // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. That time
-      // counts as part of the pause, so cap the timeout at `endsAt`. The timeout message blames open transactions,
-      // which are the usual cause. A hanging PgBouncer causes the same message.
+      // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. So
+      // clients are already waiting while PAUSE runs, and we cap the timeout at `endsAt`. The timeout message blames
+      // open transactions, which are the usual cause. A hanging PgBouncer causes the same message.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
         bouncer.pause(scope, within),
@@ -134,9 +134,9 @@ export class PauseExecutor {
   }
 
   /**
-   * Sends RESUME first, because clients wait for it. Then shortens server_login_retry, so that PgBouncer quickly
-   * retries a failed login to the new primary. This order is safe: the short value also applies to a login that has
-   * already failed.
+   * Resumes every PgBouncer. Sends RESUME first, because clients are waiting. Then shortens server_login_retry, so that
+   * PgBouncer quickly retries a failed login to the new primary. This order is safe: the short value also applies to a
+   * login that has already failed.
    *
    * @param maySkip if true, it is enough that one RESUME succeeds. `resumeRemaining` retries the failed ones.
    */
@@ -222,8 +222,9 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. If the scope is `all`, this method
-   * resends PAUSE every time, because SHOW DATABASES does not show whether a global PAUSE is still in effect.
+   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. If the pause covers all databases,
+   * this method resends PAUSE every time, because SHOW DATABASES does not show whether a global PAUSE is still in
+   * effect.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
@@ -247,8 +248,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Returns the databases that should be paused but are not. Returns undefined (unknown) if the scope is `all`, because
-   * SHOW DATABASES does not show a global PAUSE.
+   * Returns the databases that should be paused but are not. Returns undefined (unknown) if the pause covers all
+   * databases, because SHOW DATABASES does not show a global PAUSE.
    */
   async #running(bouncer: Bouncer, signal: AbortSignal): Promise<readonly string[] | undefined> {
     const scope = this.#scope;

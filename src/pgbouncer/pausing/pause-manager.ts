@@ -39,8 +39,8 @@ export interface PauseManagerOptions {
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
   readonly lookInterval?: Milliseconds;
   /**
-   * When a pause ends, pgcm lowers server_login_retry, so that PgBouncer quickly retries a failed login to the new
-   * primary. This option is the delay before pgcm restores the original value; by default 5 s.
+   * How long server_login_retry stays lowered after a pause; by default 5 s. pgcm lowers it so that PgBouncer quickly
+   * retries a failed login to the new primary.
    */
   readonly loginRetryRestoredAfter?: Milliseconds;
 }
@@ -48,7 +48,7 @@ export interface PauseManagerOptions {
 export interface PauseStatus {
   /** Why clients are currently paused. A reason is listed once its PAUSE has succeeded. */
   readonly reasons: readonly PauseReason[];
-  /** How many clients waited at the last check. */
+  /** How many clients were waiting at the last check. */
   readonly clientsWaiting: number;
   /** The longest wait of a client in the current or most recent pause. */
   readonly longestWait: Milliseconds;
@@ -64,7 +64,8 @@ const API = 'api';
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
  * The delay before the first check of a pause. It is short, so that even a short pause shows how many clients waited.
- * An earlier check could slow down other proxies on this host that are still pausing their PgBouncers.
+ * If it were even shorter, the check could slow down other proxies on this host that are still pausing their
+ * PgBouncers.
  */
 const FIRST_CHECK: Milliseconds = 150;
 
@@ -73,7 +74,7 @@ const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers
 
 /**
  * Pauses and resumes the PgBouncers of this host, and ends each pause when it expires. Clients can be paused for
- * several reasons at once, each with its own time limit. They continue when no reason is left.
+ * several reasons at once, each with its own time limit. The clients continue when no reason is left.
  *
  * All pause and resume operations go through one queue, so a RESUME can never overtake its PAUSE.
  */
@@ -106,7 +107,7 @@ export class PauseManager implements Service {
   }
 
   /**
-   * When all active pauses will have expired, on the monotonic clock. Infinity if one of them has no time limit.
+   * The latest expiry time of the active pauses, on the monotonic clock. Infinity if one of them has no time limit.
    * Undefined if nothing is paused.
    */
   get endsAt(): Milliseconds | undefined {
@@ -133,7 +134,7 @@ export class PauseManager implements Service {
     clearTimeout(this.#nextCheck);
   }
 
-  /** Begins a pause for the failover API. @param primary see `hold` */
+  /** Begins a pause that was requested through the failover API. @param primary see `hold` */
   pause({ timeout, expiry }: PauseOrder, primary: Address | undefined, signal: AbortSignal): Promise<void> {
     const endsAt = expiry === 'never' ? Number.POSITIVE_INFINITY : monotonic() + expiry;
     return this.hold(API, { timeout, endsAt }, primary, signal);
@@ -145,8 +146,9 @@ export class PauseManager implements Service {
    *
    * @param primary the address of the current primary. A later `resume` uses it to find the databases that
    *   have to switch to the new primary.
-   * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. Then the clients continue,
-   *   unless there is another reason to pause them. If `limits.timeout` is 'none', pausing one PgBouncer is enough for
+   * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. In that case the clients
+   * continue, unless there is another reason to pause them. If `limits.timeout` is 'none', pausing one PgBouncer is
+   * enough for
    *   success. pgcm pauses the others as soon as it can reach them.
    */
   hold(
@@ -188,7 +190,7 @@ export class PauseManager implements Service {
     });
   }
 
-  /** Ends the pause for one reason. @returns `held` if there is another reason to pause */
+  /** Ends the pause that was started with this `reason`. @returns `held` if there is another reason to pause */
   release(reason: PauseReason, signal: AbortSignal): Promise<'running' | 'held'> {
     this.#interruptCheck();
     return this.#inTurn(async () => {
@@ -239,7 +241,7 @@ export class PauseManager implements Service {
   }
 
   /**
-   * @throws if a PgBouncer could not be resumed. Exception: if the clients were only being held because the primary was
+   * @throws if any PgBouncer could not be resumed. But if the clients were only being held because the primary was
    * lost, resuming one PgBouncer is enough for success.
    */
   async #resumeAll(signal: AbortSignal): Promise<void> {

@@ -19,7 +19,10 @@ export interface PostgresOptions {
 
 export type Row = Readonly<Record<string, unknown>>;
 
-/** SQL for the value of a time setting, in ms. A query of pg_settings is slower, because it formats all settings. */
+/**
+ * Returns SQL that reads a duration setting in ms. It avoids pg_settings, which is slow because it formats all
+ * settings.
+ */
 export function settingInMs(name: string): string {
   return `(extract(epoch FROM current_setting('${name}')::interval) * 1000)::float8`;
 }
@@ -97,7 +100,7 @@ export class Connection {
   }
 }
 
-/** Opens a connection before it is needed. This saves the time of a login at a moment when clients are waiting. */
+/** Opens a connection before it is needed. That way, pgcm does not have to log in while clients are waiting. */
 export class SpareConnection {
   readonly #options: PostgresOptions;
   #spare: Connection | undefined;
@@ -130,7 +133,7 @@ export function placeOf({ socketDir, port }: Pick<PostgresOptions, 'socketDir' |
 }
 
 /**
- * Runs `work` on a connection, and closes it afterwards.
+ * Runs `work` on a connection, and then closes the connection.
  * @param limit the time limit for the login and `work` together, or Infinity for no limit
  * @param connection the connection to use; defaults to a new one
  * @throws PgcmError that names the server

@@ -9,8 +9,8 @@ import { findingOf, findingOfError } from './probe-finding.js';
 export interface HandshakeProbeOptions {
   readonly port: number;
   /**
-   * The role and the database need not exist. But if the role or the database is missing, PostgreSQL may write a line
-   * to its log for each probe.
+   * The role and database for the login attempt. They need not exist. But if either is missing, PostgreSQL may write a
+   * line to its log for each probe.
    */
   readonly user: string;
   readonly database: string;
@@ -23,8 +23,9 @@ const LONGEST_ANSWER = 10_000;
 const PROTOCOL_3 = 3 << 16;
 
 /**
- * Begins a login, as pg_isready does, and stops after the first answer. A request for a password shows that the server
- * accepts clients. See "Message Flow" and "Message Formats" in PostgreSQL's manual.
+ * Checks whether PostgreSQL is up. Like pg_isready, it begins a login, and disconnects after the first answer. A
+ * request for a password shows that the server accepts clients. See "Message Flow" and "Message Formats" in
+ * PostgreSQL's manual.
  */
 export class HandshakeProbe implements LifeProbe {
   readonly #options: HandshakeProbeOptions;

@@ -23,8 +23,8 @@ const QUERY_LENGTH = 200;
 const MOST_TRANSACTIONS = 200;
 
 /**
- * For a standby that receives WAL, `timeline` is the timeline of this WAL. The control file may still contain an older
- * timeline.
+ * Queries the state of the server. On a streaming standby, `timeline` comes from the walreceiver, because the control
+ * file may still contain an older timeline.
  */
 const STATE = `
   SELECT pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') AS sees_all,
@@ -62,7 +62,7 @@ export async function inspectPostgres(
     throw missingRight(
       what,
       'the role of pgcm is not allowed to see other sessions and walsenders',
-      'GRANT pg_monitor TO the role in the option postgres-user, as docs/manual.md says',
+      'GRANT pg_monitor to the role named in the postgres-user option, as docs/manual.md says',
     );
   }
   const transactions = await connection.query(TRANSACTIONS);
@@ -135,7 +135,7 @@ export async function terminateBlockers(
     throw missingRight(
       what,
       `the role of pgcm is not allowed to terminate ${names} (${describeError(cause)})`,
-      'GRANT pg_signal_backend TO the role in the option postgres-user. Only a superuser may terminate the backends of superusers',
+      'GRANT pg_signal_backend to the role named in the postgres-user option. Only a superuser may terminate the backends of superusers',
       cause,
     );
   }

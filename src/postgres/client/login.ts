@@ -49,7 +49,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     port,
     user,
     database,
-    // Pass a function, because pg replaces an empty password by PGPASSWORD or by the content of ~/.pgpass.
+    // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
     password: () => password ?? '',
     application_name: APPLICATION,
     ssl,
@@ -60,8 +60,8 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       throw clearText(login);
     };
     // If the server asks for a clear-text password, `pg` sends it by default. The listener below runs first, and
-    // replaces the password by a function that throws an error. A server can ask for a hash of the password first, and
-    // then for the password in clear text. So the password must be replaced even if pg has already used it.
+    // replaces the password by a function that throws an error. This also stops a server that first asks for a hash of
+    // the password, and then for the clear text.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );

@@ -27,14 +27,14 @@ export type { PostgresOptions } from './connection.js';
 const INSPECTION: Milliseconds = 3_000;
 
 /**
- * Run on a standby, this query returns its replay lag in bytes. latest_end_lsn is the end of the WAL on the upstream
- * server, as last reported by the walsender. (PostgreSQL's manual describes this column differently.)
+ * This query returns the replay lag of a standby in bytes. latest_end_lsn is the end of the WAL on the upstream server,
+ * as last reported by the walsender. (PostgreSQL's manual describes this column differently.)
  *
  * Before the first message from the sender, last_msg_send_time and last_msg_receipt_time are both the start time of the
- * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the first message comes only
- * after half of wal_sender_timeout. pgcm does not wait that long. If the receiver has been idle for a second (wait
- * event WalReceiverMain), pgcm assumes that the standby has all WAL. In that case, it uses flushed_lsn as the end of
- * the WAL. During the first second, the lag is unknown.
+ * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the sender waits for half of
+ * wal_sender_timeout before it sends that message. pgcm does not wait that long. If the receiver has been idle for a
+ * second (wait event WalReceiverMain), pgcm assumes that the standby has all WAL. In that case, it uses flushed_lsn as
+ * the end of the WAL. During the first second, the lag is unknown.
  */
 const REPLICATION = `
   SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,

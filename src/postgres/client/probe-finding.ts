@@ -20,7 +20,7 @@ export function findingOfError(sqlState: string, message: string): ProbeFinding 
   return { kind: 'accepts', trouble: message };
 }
 
-/** Rethrows `error` if the caller has aborted the probe. */
+/** Classifies the error of a failed probe. Rethrows `error` if the caller has aborted the probe. */
 export function findingOf(error: unknown): ProbeFinding {
   if (hasCode(error, 'aborted')) throw error;
   if (error instanceof DatabaseError) return findingOfError(error.code ?? '', error.message);

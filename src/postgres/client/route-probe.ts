@@ -26,7 +26,7 @@ const TIMEOUT: Milliseconds = 1_000;
  * - A probe after the server has closed the open connection. PgBouncer has probably lost its connections too, so
  *   clients are already affected.
  * - A probe that follows an unanswered probe. The proxy waits for two unanswered probes before it closes PgBouncer's
- *   connections to a lost primary. Until then, running statements hang.
+ *   connections to a lost primary. Until then, the clients' queries on these connections hang.
  */
 const URGENT_SHARE = 0.3;
 
@@ -99,8 +99,8 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
   }
 
   /**
-   * @returns undefined if there is no open connection to this address, or if the probe has failed. The caller then
-   * tries a new connection.
+   * Probes over the connection that `find` has kept open. Returns undefined if there is no such connection to this
+   * address, or if the probe has failed. The caller then tries a new connection.
    */
   async #askKept(address: Address, signal: AbortSignal): Promise<ProbeAnswer | undefined> {
     const kept = this.#kept;
@@ -163,8 +163,8 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
  *
  *     writes      the server has assigned a transaction id
  *     read-only   the server is a standby, or its configuration allows no writes
- *     unknown     this login is read-only, but other logins might not be. `source` says where this setting comes
- *                 from (see pg_settings)
+ *     unknown     this login is read-only, but other logins might not be. `source` is pg_settings.source for
+ *                 default_transaction_read_only
  */
 type ProbeAnswer =
   | { readonly kind: 'writes' | 'read-only' }
@@ -228,7 +228,7 @@ class ProbeSession {
     return isOwn ? { kind: 'unknown', source } : { kind: 'read-only' };
   }
 
-  /** Closes the socket without a logout, because a frozen server would not answer. */
+  /** Closes the socket without a graceful disconnect, because a frozen server would not answer. */
   destroy(): void {
     this.#isOpen = false;
     this.#new.socket.destroy();

@@ -14,18 +14,18 @@ const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
- * Normally, pgcm tests a standby by writing a WAL record and waiting for the reply. Where that test is not possible, a
- * receiver counts as stale (not answering) after it has been silent for at least this long. Receivers such as
- * pg_receivewal reply every 10 s by default. After half of wal_sender_timeout, the server also asks them for a reply.
- * The 20 s include a margin for clock skew, because `reply_time` comes from the receiver's clock.
+ * The minimum time without a reply before a WAL receiver counts as stale. It applies only where pgcm cannot test the
+ * receiver by writing a WAL record and waiting for the acknowledgement. Receivers such as pg_receivewal reply every 10
+ * s by default. After half of wal_sender_timeout, the server also asks them for a reply. The 20 s include a margin for
+ * clock skew, because `reply_time` comes from the receiver's clock.
  */
 const SILENT_AT_LEAST: Milliseconds = 20_000;
 /** Replaces SILENT_AT_LEAST if wal_sender_timeout is 0. It is longer because the server then never asks for a reply. */
 const SILENT_WITHOUT_TIMEOUT: Milliseconds = 60_000;
 
 /**
- * The column `standby` is true if the receiver reports a replay position and uses no logical slot. pg_receivewal
- * reports no replay position, so it does not count as a standby.
+ * Lists the walsenders. The column `standby` is true if the receiver reports a replay position and uses no logical
+ * slot. pg_receivewal reports no replay position, so it does not count as a standby.
  */
 export const SENDERS = `
   SELECT s.pid, s.application_name, host(s.client_addr) AS address, s.state, s.sync_state,
@@ -46,8 +46,8 @@ const SETTINGS = `
          ${settingInMs('wal_writer_delay')} AS writer_delay`;
 
 /**
- * When a transaction that has an XID ends, PostgreSQL writes a WAL record, even after ROLLBACK. The primary sends this
- * record within wal_writer_delay.
+ * Generates a WAL record without changing data: PostgreSQL logs the rollback of any transaction that has an XID. The
+ * primary sends this record within wal_writer_delay.
  */
 const WRITE_A_RECORD = 'BEGIN; SELECT pg_current_xact_id(); ROLLBACK';
 
@@ -69,10 +69,10 @@ interface Look {
 
 /**
  * Lists the walsenders of this server. A walsender is marked as stale if its standby no longer answers, or is still
- * catching up. A fast shutdown of this server would wait for such a walsender. An idle standby may be silent for
- * seconds, although it is healthy. So on a primary, pgcm writes one WAL record, which every standby has to acknowledge
- * immediately. The function returns once all standbys have answered and caught up, or after ANSWERS_WITHIN plus
- * wal_writer_delay.
+ * catching up. A fast shutdown of this server would wait for such a walsender. Silence alone proves nothing, because a
+ * healthy but idle standby can be silent for seconds. So on a primary, pgcm forces a reply: it writes one WAL record,
+ * which every standby has to acknowledge immediately. The function returns once all standbys have answered and caught
+ * up, or after ANSWERS_WITHIN plus wal_writer_delay.
  */
 export async function inspectSenders(
   connection: Connection,
@@ -82,8 +82,8 @@ export async function inspectSenders(
   const settings = await readSettings(connection);
   const before = await look(connection);
   if (inRecovery || !before.some(({ standby }) => standby) || settings.statusInterval === 0) {
-    // With wal_receiver_status_interval = 0, a standby sends no regular replies, so pgcm skips the test. pgcm assumes
-    // that the standbys have the same setting as this server.
+    // With wal_receiver_status_interval = 0, a standby sends no regular replies, so pgcm does not write the test
+    // record. pgcm assumes that the standbys have the same setting as this server.
     return before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
   }
   await connection.query(WRITE_A_RECORD);

@@ -39,7 +39,7 @@ export async function isInArchive(
 ): Promise<boolean> {
   const command = await settingOf(options, 'restore_command', signal);
   if (command === '') return false;
-  // Only test whether the command works, and delete the copy. Later, PostgreSQL fetches the file itself.
+  // This is only a test of restore_command, so the restored file is deleted. PostgreSQL fetches it again later.
   const path = 'pg_wal/pgcm_restored';
   const { status } = await exec('env', inShell(options, command, name, path), { signal, timeout: LIMIT });
   await rm(join(options.dataDirectory, path), { force: true });
@@ -57,7 +57,7 @@ function inShell(
   return ['-C', dataDirectory, 'sh', '-c', command.replace(/%[pf%]/g, (key) => values[key] ?? key)];
 }
 
-/** The value that PostgreSQL would use if it were started now. */
+/** The value that PostgreSQL would use for the setting `name` if it were started now. */
 async function settingOf(options: ServerOptions, name: string, signal: AbortSignal): Promise<string> {
   const program = await programOf(options, 'postgres');
   const args = [...startArguments(options), '-C', name];

@@ -34,7 +34,7 @@ const COMPARED = 8192n;
  *
  * The status "streaming" does not rule out divergence. A diverged standby keeps reconnecting, and shows this status for
  * a few milliseconds each time.
- * @throws PgcmError `refused` if the two members belong to different clusters; `aborted`
+ * @throws PgcmError with the code `aborted`, or `refused` (the two members belong to different clusters)
  */
 export async function compare(
   options: ServerOptions,
@@ -48,8 +48,8 @@ export async function compare(
       throw error;
     });
     if (!(end instanceof PgcmError)) return await compareEnd(options, end, primary, signal);
-    // PostgreSQL did not answer. Perhaps it refuses to start, because its last checkpoint is one that the primary never
-    // had. The control file shows this checkpoint.
+    // The standby did not answer. Perhaps it cannot start because its last checkpoint is not in the primary's history.
+    // To find out, read the checkpoint's position from the control file.
     const { dataDirectory, binDir, local } = options;
     const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
     const comparison = await compareEnd(options, endOf(control), primary, signal);
@@ -63,7 +63,7 @@ export async function compare(
 /**
  * Checks whether the local data, which ends at `end`, has diverged from a primary. The local PostgreSQL may be running
  * or stopped.
- * @throws PgcmError like `readPrimaryWal` and `checkSameCluster`
+ * @throws the same errors as `readPrimaryWal` and `checkSameCluster`
  */
 export async function compareEnd(
   options: ServerOptions,
@@ -79,7 +79,10 @@ export async function compareEnd(
   return compareWal(options, end, wal, primary, signal);
 }
 
-/** pgcm never replaces the data of another cluster. @throws PgcmError `refused` if the system identifiers differ */
+/**
+ * Throws a PgcmError with the code `refused` if the system identifier of the local data differs from the primary's.
+ * This keeps pgcm from overwriting the data of another cluster.
+ */
 export function checkSameCluster(
   { dataDirectory }: ServerOptions,
   own: string,
@@ -89,7 +92,7 @@ export function checkSameCluster(
   if (own === ofPrimary) return;
   throw new PgcmError(
     'refused',
-    `${dataDirectory} belongs to another cluster than ${primary.name} (system identifier ${own} instead of ${ofPrimary}). ` +
+    `${dataDirectory} is not from the same cluster as ${primary.name} (system identifier ${own} instead of ${ofPrimary}). ` +
       'pgcm never deletes the data of another cluster: move this folder away if you do not need it here',
   );
 }
@@ -111,8 +114,9 @@ function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: stri
 
 /**
  * Checks whether this member and the primary use the same number for two different timelines, created by separate
- * promotions. Such timelines usually begin at different positions. The history files of the two members show these
- * positions, because PostgreSQL never replaces a history file.
+ * promotions. Such timelines usually begin at different positions. So this function compares the history files of the
+ * two members. The local file still has the local start position, because PostgreSQL never overwrites it with the
+ * primary's file.
  * @returns a description of the difference, or undefined if none was found
  */
 async function whyOtherPast(
@@ -173,7 +177,7 @@ async function compareWal(
 /**
  * Lists the WAL files of the primary that may contain this position. There can be several files: if a timeline begins
  * in the middle of a file, PostgreSQL creates a new file, which begins with a copy of the older WAL. The last file in
- * the list contains everything.
+ * the list is the most complete one.
  */
 export function filesWith(
   position: bigint,
@@ -215,7 +219,7 @@ async function readOwnWal(
   }
 }
 
-/** A WAL record begins with a header of this size, which has the position of the previous record and a checksum. */
+/** The size of a WAL record's header. The header contains a checksum and the position of the previous record. */
 const RECORD_HEADER = 24n;
 
 /**

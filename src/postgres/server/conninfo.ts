@@ -2,7 +2,7 @@ import { slotOf } from '../../domain/entitlement.js';
 import type { Upstream } from '../../domain/server.js';
 import type { ServerOptions } from './options.js';
 
-/** If the other host is lost, the connection times out within a few seconds, even during pg_basebackup. */
+/** With these libpq settings, a connection to a lost host times out within a few seconds, even during pg_basebackup. */
 const LIMITS = {
   connect_timeout: '2',
   keepalives_idle: '2',

@@ -10,8 +10,8 @@ import { parsePosition } from '../../domain/wal-position.js';
 
 export interface ControlFileOptions {
   /**
-   * The folder that contains pg_controldata (postgres-bin-dir). If this option is not set, pgcm finds out the
-   * PostgreSQL version of the data directory, and looks in the usual folders of this version.
+   * The folder that contains pg_controldata (postgres-bin-dir). If this is an empty string, pgcm reads PG_VERSION in
+   * the data directory, and searches the standard bin folders of that version.
    */
   readonly binDir: string;
   readonly timeout: Milliseconds;
@@ -36,7 +36,7 @@ const FOLDERS = (version: string): readonly string[] => [
 
 /**
  * Reads the control file of a data directory, even if the server is not running.
- * @throws PgcmError `unavailable`, `timed-out`, `invalid-answer`
+ * @throws PgcmError with the code `unavailable`, `timed-out` or `invalid-answer`
  */
 export async function readControlFile(
   dataDirectory: string,
@@ -50,7 +50,7 @@ export async function readControlFile(
   const program = await runWithDeadline(`looking for pg_controldata`, timeout, signal, () =>
     programOf(dataDirectory, options.binDir),
   );
-  // With another locale, pg_controldata would translate the labels.
+  // Without LC_ALL=C, pg_controldata could translate the labels that we parse.
   const args = ['LC_ALL=C', program, '-D', dataDirectory];
   const { stdout, stderr } = await execOk('env', args, { signal, timeout });
   return parseControlData(`${stdout}\n${stderr}`, dataDirectory);

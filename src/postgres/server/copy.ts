@@ -26,8 +26,8 @@ const ROOM_FOR_WAL = 1024 ** 3;
 /**
  * Replaces this member's data with a base backup of the upstream server (`from`). Old data that is still usable stays
  * until the copy is complete. The PostgreSQL of this member must be stopped.
- * @throws PgcmError `refused` if an administrator has to change something; otherwise `unavailable`, `timed-out` or
- * `aborted`
+ * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted`, or `refused` (a problem that an administrator
+ * must fix, such as a full disk)
  */
 export async function copy(
   options: ServerOptions,
@@ -57,8 +57,8 @@ export async function copy(
 }
 
 /**
- * Checks that the old data belongs to the same cluster as the upstream server, and backs up its configuration files.
- * Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
+ * Checks that the old data belongs to the same cluster as the upstream server, and backs up this member's configuration
+ * files. Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
  */
 async function checkOldData(
   options: ServerOptions,

@@ -16,7 +16,7 @@ import { rememberNew, unfinishedWork } from './state-files.js';
 
 const LIMIT: Milliseconds = 10 * 60_000;
 
-/** The first version with the role pg_checkpoint. */
+/** The first PostgreSQL major version with the role pg_checkpoint. */
 const CHECKPOINT_ROLE = 15;
 
 /**
@@ -31,7 +31,7 @@ export async function create(options: ServerOptions, signal: AbortSignal): Promi
   if (entries.some((name) => name !== LOST_AND_FOUND) && (await unfinishedWork(options)) !== 'create') {
     throw new PgcmError(
       'refused',
-      `${dataDirectory} is not empty, so no database cluster was created: choose another folder, or move its content away`,
+      `${dataDirectory} is not empty, so no database cluster was created: move its content away, or choose another folder`,
     );
   }
   let systemIdentifier = '';
@@ -62,7 +62,7 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
 
 /**
  * Writes the configuration files. If postgresql.conf is outside of the data directory, an administrator maintains these
- * files. Then this function only removes the unused files that initdb has created.
+ * files. In that case, this function only removes the unused files that initdb has created.
  */
 async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');
@@ -83,7 +83,7 @@ hot_standby = on
 max_wal_senders = 16
 max_replication_slots = 16
 # The other members keep WAL for a member that is down. With this limit, the WAL does not fill their disks. If the
-# member needs more WAL than this when it comes back, pgcm copies its data again.
+# member needs more WAL than this when it comes back, pgcm rebuilds it from a new base backup.
 max_slot_wal_keep_size = 16GB
 # pg_rewind needs some older WAL.
 wal_keep_size = 512MB
@@ -116,7 +116,8 @@ pgcm  ${quoteName(username)}  pgcm
 }
 
 /**
- * Creates the roles and the function that pgcm needs, on an existing primary. Existing roles keep their passwords.
+ * Creates pgcm's roles and the SQL function pgcm.timeline_history() on an existing primary. Existing roles keep their
+ * passwords.
  * @throws PgcmError `unavailable`, `timed-out`, `aborted`
  */
 export async function prepareRunning(options: ServerOptions, signal: AbortSignal): Promise<void> {
@@ -127,7 +128,7 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
               (SELECT coalesce(json_agg(rolname), '[]') FROM pg_roles)::text AS roles`,
     );
     const existing = z.array(z.string()).parse(JSON.parse(textOf(row?.['roles'])));
-    // The password must not appear in the log of PostgreSQL.
+    // Turn off statement logging, because CREATE ROLE contains the password of the replication user.
     const quiet = {
       log_statement: 'none',
       log_min_error_statement: 'panic',
@@ -145,7 +146,10 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
   });
 }
 
-/** docs/manual.md explains each privilege. All statements except for CREATE ROLE are idempotent. */
+/**
+ * Returns the SQL that creates pgcm's roles and grants their privileges. docs/manual.md explains each privilege. All
+ * statements except for CREATE ROLE are idempotent.
+ */
 function roles({ standbyUser, standbyPassword }: ServerOptions, version: number): readonly string[] {
   const groups = [
     'pg_monitor',

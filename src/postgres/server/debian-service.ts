@@ -5,8 +5,8 @@ import { ifExists } from '../../util/if-exists.js';
 import type { ServerOptions } from './options.js';
 
 /**
- * Debian's own service starts PostgreSQL at every boot, unless the file start.conf beside postgresql.conf says
- * `disabled`. This function writes `disabled`, so that only pgcm starts PostgreSQL. It does not stop a running server.
+ * Writes `disabled` to start.conf (beside postgresql.conf), so that only pgcm starts PostgreSQL. By default, Debian's
+ * own service would start it at every boot. A running server is not stopped.
  * @returns the path of start.conf, or undefined if there was nothing to change
  * @throws PgcmError `unavailable` if the file cannot be changed
  */

@@ -13,15 +13,15 @@ export interface Evidence {
   };
 }
 
-/** The first timeline has no history file. */
+/** The ID of the first timeline, which has no history file. */
 const FIRST = 1;
 
 /** Why an old primary must not simply follow the new primary, and how to repair the old primary. */
 export interface UnsafeRejoin {
   readonly why: string;
   /**
-   * rewind: pg_rewind can repair the data. copy: pg_rewind cannot help, so the data directory has to be replaced by a
-   * new copy of the primary's data.
+   * `rewind` means that pg_rewind can repair the data. `copy` means that it cannot, so the data directory has to be
+   * replaced by a new copy of the primary's data.
    */
   readonly remedy: 'rewind' | 'copy';
   /** True if the old primary may still be shutting down, so that it is worth checking again. */
@@ -29,12 +29,12 @@ export interface UnsafeRejoin {
 }
 
 /**
- * Returns why the old primary cannot safely become a standby, or undefined if it can. The new primary must have every
- * WAL record that the old primary wrote. That is the case if all of the following are true:
+ * Returns why the old primary cannot safely become a standby, or undefined if it can. It is safe only if the new
+ * primary has every WAL record that the old primary wrote. That is the case if all of the following are true:
  *
  * - both servers have the same system identifier;
  * - the old primary was shut down cleanly, so its last record is the checkpoint in its control file;
- * - the history of the new primary contains the timeline of the old primary, with the same earlier timelines;
+ * - the new primary's history contains the old primary's timeline, and both servers agree on all earlier timelines;
  * - the new primary forked off that timeline after the old primary's shutdown checkpoint.
  */
 export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): UnsafeRejoin | undefined {
@@ -64,7 +64,9 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
   return undefined;
 }
 
-/** Finds out whether the two servers used the same timeline number for different timelines. */
+/**
+ * Checks that a timeline ID has the same history on both servers. Returns the problem, or undefined if there is none.
+ */
 function differentPast(
   timeline: number,
   own: readonly TimelineSwitch[] | undefined,

@@ -14,8 +14,9 @@ export async function follow(options: ServerOptions, from: Upstream, signal: Abo
     await withConnection(local, local.timeout, signal, (connection) => setWhileRunning(connection, settings));
   } catch (error) {
     if (!isStarting(error)) throw error;
-    // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So write the
-    // settings into postgresql.auto.conf. This is safe, because nobody can connect yet to run ALTER SYSTEM.
+    // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So do not wait
+    // for a connection, but edit postgresql.auto.conf directly. This cannot race with ALTER SYSTEM, because nobody can
+    // connect yet.
     await writeSettings(dataDirectory, settings);
     const postmaster = await findPostmaster(dataDirectory);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');

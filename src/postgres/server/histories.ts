@@ -15,7 +15,7 @@ import { historyName, parseTimelineHistory, walFileName } from './timeline-histo
  */
 const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
 
-/** WAL pages have this size in all packages of PostgreSQL. */
+/** The WAL page size in all standard builds of PostgreSQL. */
 const PAGE = 8_192n;
 
 /**
@@ -40,8 +40,8 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
 
 /**
  * Removes history files that would send recovery to the wrong timeline. Failed or abandoned promotions leave such files
- * behind. PostgreSQL follows the newest history file, and refuses to start if its data has diverged from that history.
- * If PostgreSQL needs a removed file later, it gets this file from its primary.
+ * behind. PostgreSQL follows the newest history file, and refuses to start if the data directory has diverged from that
+ * history. If PostgreSQL needs a removed file later, it gets this file from its primary.
  * @returns the removed timelines
  */
 export async function removeUnfitHistories(

@@ -21,7 +21,7 @@ export interface ServerOptions {
   readonly stateDirectory: string;
   /** How pgcm connects to this PostgreSQL: as a superuser, over the unix socket, to the database postgres. */
   readonly local: PostgresOptions;
-  /** The role with which members connect to each other. */
+  /** The database user that members use to connect to each other. */
   readonly standbyUser: string;
   /** The password that `standbyUser` gets when pgcm creates the cluster. If undefined, no password is set. */
   readonly standbyPassword?: string | undefined;

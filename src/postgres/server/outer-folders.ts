@@ -5,8 +5,8 @@ import { PgcmError } from '../../domain/errors.js';
 /**
  * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. This file calls
  * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot rename the folder to swap
- * in a new base backup. Instead, pgcm alternates between the two subfolders below: the backup goes into whichever one
- * the old data does not use.
+ * in a new base backup. Instead, pgcm alternates between two subfolders, named in PLACES: the backup goes into
+ * whichever one the old data does not use.
  */
 const PLACES = ['pgcm-1', 'pgcm-2'];
 const PLACE = /\/pgcm-[12]$/;

@@ -5,8 +5,8 @@ import type { ServerOptions } from './options.js';
 import { quoteSetting } from './settings.js';
 
 /**
- * Saves the configuration files of this member in the state directory. Otherwise pg_rewind or pg_basebackup would
- * overwrite them with the primary's, and the member would lose its own settings, such as its port and memory limits. If
+ * Copies this member's configuration files to pgcm's state directory, before pg_rewind or pg_basebackup replaces them
+ * with the primary's. Without this copy, the member would lose its own settings, such as its port and memory limits. If
  * postgresql.conf is outside of the data directory, there is nothing to save.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
@@ -29,7 +29,7 @@ export async function restoreConfiguration(options: ServerOptions, data: string)
   await replaceDurably(join(data, MAIN), `${copied}\n# Settings of this member:\n${placeSettings(options)}`);
 }
 
-/** Where this member listens. */
+/** The postgresql.conf lines that set this member's port and socket directory. */
 export function placeSettings({ local }: ServerOptions): string {
   return `port = ${local.port}\nunix_socket_directories = ${quoteSetting(local.socketDir)}\n`;
 }

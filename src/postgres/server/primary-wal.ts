@@ -37,7 +37,7 @@ const walAnswer = z.object({
   checkpointTimeline: z.int().positive(),
 });
 
-/** A history file is short. This limit only protects against a corrupt, very large file. */
+/** The maximum number of bytes to read from a timeline history file. Only a corrupt file would be this large. */
 const LONGEST_HISTORY = 1_000_000;
 
 /**
@@ -101,7 +101,10 @@ const standbyData = z.object({
   position: z.string().regex(/^\d+$/).nullable(),
 });
 
-/** @throws PgcmError if the member does not answer, or is not a standby */
+/**
+ * Reads a standby's system identifier, timeline and replay position. Throws a PgcmError if the member does not answer,
+ * or is not a standby.
+ */
 export async function askStandby(
   options: ServerOptions,
   member: Upstream,
@@ -118,9 +121,9 @@ export async function askStandby(
 
 /**
  * Runs a query on another member, logged in as `options.standbyUser`. Uses psql, because psql is built on libpq, and
- * only libpq understands all parameters of standby-conninfo, for example passfile.
+ * only libpq understands every parameter that the option `standby-conninfo` can contain, such as `passfile`.
  * @param fields an SQL expression for each field of the answer
- * @throws PgcmError `unavailable`, `timed-out`, `aborted`, `invalid-answer`
+ * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `invalid-answer`
  */
 export async function askMember<T>(
   options: ServerOptions,

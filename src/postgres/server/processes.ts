@@ -122,7 +122,7 @@ function isProgram(pid: number): boolean {
   );
 }
 
-/** The working directory of PostgreSQL's processes is the data directory. */
+/** Whether `folder` is the working directory of the process. PostgreSQL's processes run in the data directory. */
 function usesAsFolder(pid: number, folder: string): boolean {
   return attempt(() => readlinkSync(`/proc/${pid}/cwd`)) === folder;
 }

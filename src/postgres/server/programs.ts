@@ -6,13 +6,16 @@ import { exec, type ExecResult } from '../../util/exec.js';
 import type { ServerOptions } from './options.js';
 import { KILL_LIMIT, killProcesses, USED_DATA } from './processes.js';
 
-/** Where each major version is installed on Debian and on Red Hat (PGDG packages). */
+/** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
 const PLACES = [
   { folder: '/usr/lib/postgresql', version: /^(\d+)$/ },
   { folder: '/usr', version: /^pgsql-(\d+)$/ },
 ];
 
-/** Finds the PostgreSQL binary that matches the data directory's version, or the newest one if there is no data. */
+/**
+ * Returns the path of a PostgreSQL program, such as pg_rewind, for the major version of the data directory. If there is
+ * no data directory yet, uses the newest installed version.
+ */
 export async function programOf(options: ServerOptions, name: string): Promise<string> {
   if (options.binDir !== '') return join(options.binDir, name);
   const version = await readFile(join(options.dataDirectory, 'PG_VERSION'), 'utf8').catch(() => '');
@@ -58,9 +61,10 @@ export interface RunOptions {
 }
 
 /**
- * Runs a program that changes the data while PostgreSQL is stopped. Does not throw if the program fails: the result
- * contains the exit status. The program and its children do not outlive this call, even if it is aborted. But if pgcm
- * itself is killed, the program keeps running. The next pgcm process then kills it before touching the data.
+ * Runs a program, such as pg_rewind, that changes the data directory while PostgreSQL is stopped. Does not throw if the
+ * program fails: the result contains the exit status. The program and its children do not outlive this call, even if
+ * the call is aborted. But if pgcm itself is killed, the program keeps running. The next pgcm process then kills the
+ * program before touching the data directory.
  * @throws PgcmError in the same cases as `exec`
  */
 export async function runOnData(
@@ -88,9 +92,12 @@ export async function runOnData(
   }
 }
 
-/** The line of the output that says why one of PostgreSQL's programs failed. Later lines can be about the clean-up. */
+/**
+ * Returns the output line that says why a PostgreSQL program failed. This is not always the last line, because the
+ * program may print more while it cleans up.
+ */
 export function reasonIn({ stdout, stderr, status }: ExecResult): string {
   const lines = `${stdout}\n${stderr}`.split('\n').filter((line) => line.trim() !== '');
   const line = lines.find((one) => /\b(error|FATAL|PANIC): /.test(one)) ?? lines.at(-1);
-  return line?.trim().slice(0, 400) ?? `it printed nothing and ended with status ${status}`;
+  return line?.trim().slice(0, 400) ?? `it printed nothing and exited with status ${status}`;
 }

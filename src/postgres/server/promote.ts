@@ -28,8 +28,8 @@ const PATIENCE: Milliseconds = 50;
 
 /**
  * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
- * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Sessions without a transaction cannot
- * delay recovery. These sessions stay open, and can write after the promotion.
+ * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Idle sessions cannot delay recovery,
+ * so they stay connected, and can write after the promotion.
  */
 const END_BLOCKERS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -45,8 +45,8 @@ const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
 
 /**
- * Promotes a running standby. Safe to retry: if the server is already a primary on `timeline`, only the remaining steps
- * run. See `Server.promote`.
+ * Promotes a running standby. Safe to retry: if the server is already a primary on `timeline`, only the steps after
+ * pg_promote() run. See `Server.promote`.
  */
 export async function promote(
   options: ServerOptions,
@@ -62,7 +62,7 @@ export async function promote(
       await connection.query('SELECT pg_promote(false)');
       await untilPromoted(connection, on);
     }
-    // The promotion has removed standby.signal. Create it again, so that PostgreSQL starts as a standby the next time.
+    // The promotion has removed standby.signal. Recreate it, so that PostgreSQL never restarts as a primary by itself.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
       flushed(options, connection, timeline),
@@ -74,7 +74,7 @@ export async function promote(
   return withConnection(local, LIMIT, signal, work, spare);
 }
 
-/** The delay before the first checkpoint, so that clients can connect to the new primary first. */
+/** The delay between the promotion and the first checkpoint. It gives clients time to connect to the new primary. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
 /** The longest time that `finishPromotion` waits for the barrier (explained below) to be removed. */

@@ -20,9 +20,9 @@ const NEW = '.pgcm-new';
 const OLD = '.pgcm-old';
 
 /**
- * Creates new data in an empty folder. All new data must be flushed to disk before the function returns. The function
- * can call `makeRoom` to free disk space. That deletes the old data, but only if an interrupted copy or rewind has left
- * it unusable.
+ * A callback that builds a PostgreSQL data directory in an empty folder. It must flush everything to disk before it
+ * returns. It can call `makeRoom` to free disk space. That deletes the old data, but only if an interrupted copy or
+ * rewind has left it unusable.
  */
 export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
 
@@ -42,8 +42,8 @@ export async function replaceData(
   signal: AbortSignal,
 ): Promise<void> {
   await endOrphans(options, signal);
-  // On Debian, /var/lib/postgresql/VERSION exists only after a database was created. If pgcm cannot create this folder,
-  // `fillInPlace` throws an error with advice.
+  // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. If pgcm cannot create
+  // this folder, `fillInPlace` throws an error with advice.
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
   const data = await resolved(options.dataDirectory);
   if (!(await canBuildBeside(data))) return fillInPlace(options, what, data, fill);
@@ -88,7 +88,7 @@ async function fillInPlace(
   if (entries === undefined) {
     throw new PgcmError(
       'refused',
-      `${data} does not exist, and pgcm may not create it: create an empty folder that belongs to the user of pgcm`,
+      `${data} does not exist, and pgcm has no permission to create it: create an empty folder at that path, owned by the user that pgcm runs as`,
     );
   }
   if (entries.includes(LOST_AND_FOUND)) {
@@ -113,7 +113,7 @@ async function fillInPlace(
 
 /**
  * Makes sure that no other process changes the data. If pgcm was killed, a pg_rewind or pg_basebackup that it had
- * started may still be running. This function kills them.
+ * started may still be running. This function kills such processes.
  * @throws PgcmError `conflict` if PostgreSQL is running
  */
 export async function endOrphans(

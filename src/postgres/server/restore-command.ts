@@ -2,11 +2,11 @@ import { textOf, type Connection, type Row } from '../client/connection.js';
 import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
 
 /**
- * During a promotion, PostgreSQL runs restore_command several times, to look for later timelines. With some backup
- * tools, each call takes one second. So pgcm replaces the command with `false` until the promotion has ended.
+ * Replaces restore_command with the shell command `false`, to speed up a promotion. During a promotion, PostgreSQL runs
+ * restore_command several times, to look for later timelines. With some backup tools, each call takes one second.
  *
- * pgcm writes the replacement to postgresql.auto.conf. If that overwrites the original command, pgcm appends the
- * original to `false` as a shell comment. This way, the original survives even if pgcm is killed during the promotion.
+ * pgcm writes the replacement to postgresql.auto.conf. If the real command was set in that file too, pgcm keeps it as a
+ * shell comment after `false`. This way, the real command survives even if pgcm is killed during the promotion.
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<void> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.

@@ -20,8 +20,8 @@ import { makeStandby } from './settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
 
 /**
- * How long to wait for a checkpoint on the primary. A busy primary can need minutes; pgcm then retries the rewind
- * later.
+ * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If the wait times out, pgcm
+ * retries the rewind later.
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
@@ -35,9 +35,9 @@ const LIMIT: Milliseconds = 6 * 3_600_000;
  *
  * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If it is aborted after that point,
  * the member needs a new base backup.
- * @throws PgcmError `refused` if the member needs a new base backup. A state file then marks the data as unusable. The
- *   error is also `refused` if the data belongs to another cluster, but such data is not marked. Other errors:
- *   `unavailable`, `timed-out`, `aborted`
+ * @throws PgcmError with the code `refused` if the member needs a new base backup, or if the data belongs to another
+ *   cluster. In the first case, a state file marks the data as unusable. Other codes: `unavailable`, `timed-out`,
+ *   `aborted`
  */
 export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
@@ -146,7 +146,7 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
 
 /**
  * Checks that the data no longer diverges from the primary. pg_rewind compares only timeline numbers, so it can miss a
- * difference between two timelines with the same number.
+ * divergence if two different timelines have the same number.
  * @returns true if pg_rewind changed the data, false if no change was needed
  */
 async function checkResult(
@@ -176,9 +176,9 @@ async function checkResult(
 }
 
 /**
- * After pg_rewind, PostgreSQL has to replay all WAL from the last common checkpoint onwards. If the primary has removed
- * some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files first, so it is enough
- * to look for the oldest file that this member lacks.
+ * Checks that all WAL since the last common checkpoint is available, because PostgreSQL replays it after pg_rewind. If
+ * the primary has removed some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files
+ * first, so it is enough to look for the oldest file that this member lacks.
  */
 async function checkWal(
   options: ServerOptions,

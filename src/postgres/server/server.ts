@@ -199,8 +199,8 @@ export class PostgresServer implements Server {
 }
 
 /**
- * Reads the system identifier, which is at the beginning of the control file in all versions of PostgreSQL. Undefined
- * if the data directory does not exist or is empty.
+ * Reads the system identifier, which is at the beginning of the control file in all versions of PostgreSQL. Returns
+ * undefined if the data directory does not exist or is empty.
  * @throws PgcmError `refused` if the data directory contains files but no control file, or cannot be read
  */
 async function systemIdentifierOf(dataDirectory: string): Promise<string | undefined> {

@@ -20,8 +20,8 @@ export function followSettings(options: ServerOptions, from: Upstream | undefine
 }
 
 /**
- * With other values of these settings, commits could be lost, a rewind could fail, or a standby could refuse
- * connections. So pgcm overrides whatever the user has configured.
+ * Settings that pgcm enforces, whatever the user has configured. With any other values, commits could be lost,
+ * pg_rewind could fail, or a standby could refuse connections.
  */
 const SAFE: Settings = {
   fsync: 'on',
@@ -33,9 +33,9 @@ const SAFE: Settings = {
 };
 
 /**
- * Prepares the data so that PostgreSQL starts as a standby. If this standby is promoted, it acknowledges no commit
- * until pgcm changes synchronous_standby_names. PostgreSQL must be stopped. The user's other settings in
- * postgresql.auto.conf stay.
+ * Prepares a data directory so that PostgreSQL starts as a standby. If this standby is promoted, it acknowledges no
+ * commit until pgcm changes synchronous_standby_names. Call this only while PostgreSQL is stopped. Unrelated settings
+ * in postgresql.auto.conf are preserved.
  * @param data the data directory, or a copy that will replace it
  */
 export async function makeStandby(
@@ -70,7 +70,7 @@ export async function writeSettings(data: string, settings: Settings): Promise<v
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 
-/** Puts the user's restore_command back, if pgcm was killed during a promotion. */
+/** Re-enables the user's restore_command, which is left disabled if pgcm is killed during a promotion. */
 function resumeCommand(line: string): string {
   const wasEmpty = line.endsWith(`'${PAUSED_COMMAND}'`);
   return wasEmpty ? '' : line.replace(`'${PAUSED_COMMAND}`, "'");

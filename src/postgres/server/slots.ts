@@ -10,8 +10,8 @@ import { askMember } from './primary-wal.js';
 
 /**
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
- * standbys stream from these slots. If it is a standby, the slots retain the WAL that the others may need if it is
- * promoted. max_slot_wal_keep_size limits how much WAL is kept for a member that does not come back.
+ * standbys stream from these slots. On a standby, the slots retain the WAL that the other members would need after a
+ * failover to this standby. max_slot_wal_keep_size limits how much WAL is kept for a member that does not come back.
  * @param primary undefined if this member is the primary
  */
 export async function keepSlots(
@@ -37,7 +37,7 @@ export async function keepSlots(
 }
 
 async function createMissing(connection: Connection, slots: readonly string[]): Promise<void> {
-  // If PostgreSQL has removed the WAL of a slot, the slot is useless, and cannot be advanced.
+  // Drop and recreate invalidated slots: their WAL is gone, so they cannot be used or advanced.
   await connection.query(
     `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
      WHERE slot_name = ANY ($1::text[]) AND wal_status = 'lost' AND NOT active`,

@@ -21,8 +21,8 @@ import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from './state-files.js';
 
 /**
- * How long `start` waits for PostgreSQL. Recovery can take longer. So the caller has to check later whether recovery
- * has ended.
+ * How long `start` waits for PostgreSQL to accept connections. If recovery takes longer, `start` returns without an
+ * error, and the caller has to check again later.
  */
 const STARTUP_LIMIT: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 5;
@@ -52,7 +52,10 @@ export async function start(
   await untilReady(options, postmaster, output, signal);
 }
 
-/** @throws PgcmError `refused` for problems that PostgreSQL would report less clearly, or too late */
+/**
+ * Throws if the data directory has the wrong owner, the wrong permissions or too little free space. PostgreSQL itself
+ * would report these problems less clearly, or too late.
+ */
 async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
   const { uid, mode } = await stat(dataDirectory);
   const problem = `PostgreSQL of ${member} was not started:`;

@@ -13,7 +13,7 @@ const TAIL = 64 * 1024;
  */
 export class StartupLog {
   readonly #options: ServerOptions;
-  /** The sizes of the log files before the start. */
+  /** The sizes of the log files before PostgreSQL was started. */
   readonly #sizes: ReadonlyMap<string, number>;
 
   private constructor(options: ServerOptions, sizes: ReadonlyMap<string, number>) {

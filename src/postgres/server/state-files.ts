@@ -10,8 +10,8 @@ type Place = Pick<ServerOptions, 'stateDirectory'>;
 
 /**
  * Why PostgreSQL must not be started on the data directory. `create`, `rewind` and `copy` each name an operation that
- * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair it. In that case
- * the directory is untouched, so an administrator can still search it for lost transactions.
+ * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair the directory.
+ * In that case the directory is untouched, so an administrator can still search it for lost transactions.
  */
 export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'refused rewind';
 
@@ -23,7 +23,7 @@ export async function markUnfinished(options: Place, what: UnfinishedWork): Prom
   await write(options, 'unfinished', what);
 }
 
-/** Call this when the data is complete and on disk. */
+/** Marks the data directory as usable again. Call this once the operation has finished and its files are on disk. */
 export async function markFinished({ stateDirectory }: Place): Promise<void> {
   await removeDurably(join(stateDirectory, 'unfinished'));
 }
@@ -57,8 +57,8 @@ export async function isRemembered(options: Place, postmaster: DataProcess): Pro
 }
 
 /**
- * Remembers, outside of the data directory, that this member has data. This keeps pgcm from mistaking it for a new,
- * empty member if its data disk ever fails to mount.
+ * Remembers, outside of the data directory, that this member has data. If the data disk ever fails to mount, pgcm then
+ * knows that this is not a new, empty member.
  */
 export async function rememberData(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'data', systemIdentifier);
@@ -75,7 +75,7 @@ export async function lostData({
   const systemIdentifier = await read({ stateDirectory }, 'data');
   if (systemIdentifier === undefined) return undefined;
   const advice =
-    `Mount the disk of ${dataDirectory}. If the data is lost for good, delete this file, and pgcm copies the data of the primary: ` +
+    `Mount the disk of ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
     `rm ${join(stateDirectory, 'data')}`;
   return { systemIdentifier, advice };
 }

@@ -14,7 +14,7 @@ import {
   type DataProcess,
 } from './processes.js';
 
-/** PostgreSQL exits within a few milliseconds of SIGQUIT, unless one of its processes hangs. */
+/** How long to wait for an immediate shutdown. It takes only a few milliseconds, unless a PostgreSQL process hangs. */
 const IMMEDIATE_LIMIT: Milliseconds = 500;
 
 /** If a fast shutdown takes longer than this, pgcm falls back to an immediate shutdown, which skips the checkpoint. */

@@ -31,7 +31,7 @@ const FIRST = 1;
 const UNDEFINED_FUNCTION = '42883';
 const INVALID_SCHEMA = '3F000';
 
-/** docs/manual.md explains how to create this function. The function reads only the history file. */
+/** An SQL function that can read only the timeline history file. docs/manual.md explains how to create it. */
 const FUNCTION = 'pgcm.timeline_history()';
 
 /**
@@ -39,9 +39,8 @@ const FUNCTION = 'pgcm.timeline_history()';
  * pgcm.timeline_history(), so its role needs no general privilege to read files. If that SQL function is not available,
  * pgcm calls pg_read_file, which only some roles may use.
  *
- * @throws PgcmError `refused` if pgcm's database role lacks the privilege to read the history, or if this server is not
- * a primary.
- *   `unavailable` if the server does not answer.
+ * @throws PgcmError with the code `unavailable` (the server does not answer) or `refused` (the server is not a primary,
+ * or pgcm's database role lacks the privilege to read the history)
  */
 export async function readPrimaryHistory(
   options: PostgresOptions,

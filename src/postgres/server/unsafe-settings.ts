@@ -2,8 +2,8 @@ import { withConnection } from '../client/connection.js';
 import type { ServerOptions } from './options.js';
 
 /**
- * PostgreSQL had a bug: just after a start, a commit did not always wait for a standby. This table maps each major
- * version to the first minor release with the fix.
+ * PostgreSQL had a bug: just after server startup, a commit did not always wait for the synchronous standby. This table
+ * maps each major version to the first minor release with the fix.
  */
 const FIXED_IN: Readonly<Record<number, number>> = { 14: 18, 15: 13, 16: 9, 17: 5 };
 

@@ -44,20 +44,20 @@ export interface ReadRecord {
   readonly record: Entitlement;
   /**
    * The revision that the record had in etcd when pgcm read it. pgcm reads the record before it changes
-   * synchronous_standby_names. The later write succeeds only if the revision is unchanged (compare-and-swap).
+   * synchronous_standby_names. Writing the record back succeeds only if the revision is unchanged (compare-and-swap).
    */
   readonly revision: Revision;
 }
 
-/** The timeout for cancelling pgcm's own test transactions if they are still waiting for a standby after an error. */
+/** After an error, pgcm cancels its test transactions that still wait for a standby. This is the cancel timeout. */
 const RELEASE_TIMEOUT: Milliseconds = 1_000;
 
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. After a failed update, the next attempt rewrites the record before anything else. The barrier is
- * a value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A test row is a small
- * transaction that shows whether commits really wait. It changes no table.
+ * acknowledged commit. After a failed update, the next attempt rewrites the record before anything else. In this file,
+ * the "barrier" is a value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A "test
+ * row" is a small transaction that shows whether commits really wait. Despite its name, it changes no table.
  *
  * Needs a session that holds the advisory lock for changes of synchronous_standby_names (see locked-session.ts).
  */
@@ -72,7 +72,7 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Checks the walsenders once, and adds or removes standbys if necessary.
+   * Checks the walsenders once, and adds or removes synchronous standbys if necessary.
    * @returns true if the caller should check again at once, because another change may be needed
    */
   async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
@@ -179,9 +179,9 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Removes standbys, or completes a change that was interrupted. Always writes the record first, even if its list of
-   * members stays the same. This bumps the etcd revision, so any earlier write that is still in flight will fail. Such
-   * a write could otherwise put a removed standby back.
+   * Removes standbys from the record and from synchronous_standby_names, or completes a change that was interrupted.
+   * Always writes the record first, even if its list of members stays the same. This bumps the etcd revision, so any
+   * earlier write that is still in flight will fail. Such a write could otherwise put a removed standby back.
    */
   async #shrink(read: ReadRecord, { standbys }: Plan, signal: AbortSignal): Promise<void> {
     await this.#write(read, this.#kept(read, standbys), signal);
@@ -229,8 +229,8 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Opens the connections for the test rows. Call this before the barrier is set. While the barrier is set, commits
-   * wait, and opening the connections would make this wait longer.
+   * Opens the connections for the test rows. Call this before the barrier is set. The barrier blocks all commits, so
+   * connecting afterwards would block them for longer.
    */
   async #testRows(signal: AbortSignal): Promise<readonly [TestRow, TestRow]> {
     const { replication } = this.#options;
@@ -271,7 +271,10 @@ export class EntitlementUpdater {
     return new Map(names.map((name) => [name, record.entitled.get(name) ?? 0n]));
   }
 
-  /** @throws PgcmError `conflict`, `in-doubt`. After such an error, the next `turn()` writes the record again. */
+  /**
+   * @throws PgcmError with the code `conflict` or `in-doubt`. After such an error, the next `turn()` writes the record
+   * again.
+   */
   async #write(
     { record, revision }: ReadRecord,
     entitled: ReadonlyMap<string, bigint>,

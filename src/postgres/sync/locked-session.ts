@@ -30,7 +30,7 @@ export const NAMES_LOCK = 1_885_823_853;
 const PATIENCE: Milliseconds = 2_000;
 const TRY_AGAIN: Milliseconds = 50;
 
-/** A session sees a new setting within a millisecond or two after a reload. */
+/** How often to check for the new setting after a reload. A session sees it within a millisecond or two. */
 const CHECK_INTERVAL: Milliseconds = 1;
 
 const IDENTITY = `
@@ -52,7 +52,7 @@ const END_HOLDER = `
 const WRITE_RECORD = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'go on'); COMMIT`;
 
-/** Also compares the start time, because the pid may now belong to another walsender. */
+/** Terminates a walsender. The start time must match too, because the pid may have been reused. */
 const END_WALSENDER = `
   SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_activity
   WHERE pid = $1 AND backend_start::text = $2 AND backend_type = 'walsender'`;
@@ -197,7 +197,10 @@ export class LockedSession implements ReplicationSession {
     });
   }
 
-  /** An error closes the session, so that the next query cannot receive a late answer to the failed query. */
+  /**
+   * Runs `work` with a timeout. An error closes the session, so that the next query cannot receive a late answer to the
+   * failed query.
+   */
   async #ask<T>(signal: AbortSignal, work: (connection: Connection) => Promise<T>): Promise<T> {
     try {
       return await runWithDeadline(this.#what, this.#options.timeout, signal, () => work(this.#connection));

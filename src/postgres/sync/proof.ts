@@ -7,7 +7,7 @@ import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 
 /**
- * The timeout for a new value of synchronous_standby_names to start blocking commits. Commits begin to wait when the
+ * How long to wait for commits to start blocking after synchronous_standby_names has changed. They block once the
  * checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new value only
  * afterwards. Until then, commits are still acknowledged, so a long timeout does not hurt clients.
  */
@@ -74,13 +74,12 @@ export async function goOn(
  * Proves that these standbys have every acknowledged commit. Call this only while the barrier is set and contains these
  * standbys.
  *
- * The function commits a test row: a small transaction that writes WAL but changes no table. The barrier must block
- * this commit. When the standbys have flushed this row, the function commits a second row. When the standbys have
- * flushed the second row as well, both commits must still be waiting. This proves that no walsender can still release a
- * commit.
+ * The function commits a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block
+ * this commit. Once the standbys have flushed its WAL, the function does the same with a second test transaction. If
+ * both commits are still blocked after that, this proves that no walsender can still release a commit.
  *
  * @param isMember whether a walsender really belongs to the member whose name it uses
- * @throws PgcmError `timed-out`, `aborted`, `conflict`, and the errors of the session
+ * @throws PgcmError with the code `timed-out`, `aborted` or `conflict`, or any error that `session` throws
  */
 export async function prove(
   session: ReplicationSession,
@@ -109,11 +108,11 @@ export async function prove(
 export interface Proof {
   /** The standbys have flushed the WAL up to this position. Every acknowledged commit is before this position. */
   readonly position: bigint;
-  /** When the commit of the first test row began. */
+  /** When the commit of the first test transaction began. */
   readonly since: Milliseconds;
 }
 
-/** Commits test rows until a commit has to wait. @returns when this commit began */
+/** Commits test transactions until one has to wait for a standby. Returns the time at which that commit began. */
 async function untilItWaits(
   session: ReplicationSession,
   row: TestRow,

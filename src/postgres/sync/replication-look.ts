@@ -18,7 +18,7 @@ const LOOK = `
   LEFT JOIN (pg_stat_get_wal_senders() AS w JOIN pg_stat_get_activity(NULL) AS a ON a.pid = w.pid
              LEFT JOIN pg_replication_slots AS l ON l.active_pid = w.pid AND l.slot_type = 'physical') ON true`;
 
-/** @param what - the server name to use in error messages */
+/** Reads the primary's replication settings, flush position and walsenders. `what` names the server in errors. */
 export async function readReplicationLook(connection: Connection, what: string): Promise<ReplicationLook> {
   const rows = await connection.query(LOOK);
   const [first] = rows;

@@ -25,8 +25,8 @@ export interface ReplicationManagerOptions {
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
   /**
-   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. `now()` requests a
-   * refresh.
+   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. The value is cached;
+   * `now()` asks for it to be read again.
    */
   readonly role: { readonly timeline: number | undefined; now(): void };
   readonly localName: (signal: AbortSignal) => Promise<string>;
@@ -47,7 +47,7 @@ const INTERVAL: Milliseconds = 120;
 /** How often to check whether this node is the primary. The check only reads cached values. */
 const WAITING_FOR_ROLE: Milliseconds = 50;
 const IDLE: Milliseconds = 1_000;
-/** The delay before pgcm reconnects after PostgreSQL has closed the session. PostgreSQL may be shutting down. */
+/** If PostgreSQL closes the session, it might be shutting down. So pgcm waits this long before it reconnects. */
 const STOPS_WITHIN: Milliseconds = 250;
 const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 
@@ -55,8 +55,9 @@ type Own = EntitlementReading & { readonly kind: 'record' };
 
 /**
  * The entitlement record in etcd names the primary and the members that may be promoted. The replication manager runs
- * on every node, but acts only on that primary. When a standby connects or disconnects, the replication manager updates
- * this record and synchronous_standby_names. If there is no record, the replication manager does nothing.
+ * on every node, but is active only on the node of that primary. When a standby connects or disconnects, the
+ * replication manager updates this record and synchronous_standby_names. If there is no record, the replication manager
+ * does nothing.
  */
 export class ReplicationManager implements Service {
   readonly name = 'replication-manager';
@@ -98,7 +99,7 @@ export class ReplicationManager implements Service {
 
   /**
    * Whether the record says that this node is being promoted, and the local PostgreSQL is already on the new timeline.
-   * @param system as for `confirms`
+   * @param system the system identifier of this node's PostgreSQL, if known
    */
   claims(system: string | undefined): boolean {
     const { value } = this.#known;

@@ -45,8 +45,8 @@ export class PostgresReplication implements ReplicationControl {
 }
 
 /**
- * Writes a WAL record that every standby receives, but that changes nothing there. Writing the record assigns a
- * transaction ID. A commit waits for standbys only if its transaction has an ID.
+ * Writes a WAL record that every standby receives, but that changes nothing there. This gives the transaction an ID.
+ * Without one, the commit would not wait for standbys.
  */
 const WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
 
@@ -80,8 +80,8 @@ class CommittedRow implements TestRow {
   async commit(signal: AbortSignal): Promise<void> {
     await this.#connection.withTimeout(signal, () => this.#connection.query(WRITE));
     this.#acknowledged = false;
-    // A failed COMMIT also counts as acknowledged, because it is no longer waiting for standbys. If the server never
-    // answers, the caller closes the connection.
+    // Here, `acknowledged` only means that the COMMIT no longer waits for standbys, so a failed COMMIT counts too. If
+    // the server never answers, the caller closes the connection.
     const onAnswer = (): void => void (this.#acknowledged = true);
     this.#connection.query('COMMIT').then(onAnswer, onAnswer);
   }

@@ -9,8 +9,8 @@ import { backoffDelay } from '../../util/retry.js';
 const CATCHES_UP_WITHIN: Milliseconds = 1_000;
 
 /**
- * The maximum lag, in bytes, at which pgcm makes a standby synchronous and eligible for promotion. During that change,
- * commits wait until the standby has caught up, so the lag must be small.
+ * The maximum lag, in bytes, at which pgcm makes a standby synchronous and eligible for promotion. The lag must be
+ * small, because commits stall until a new synchronous standby has caught up.
  */
 const MOST_LAG = 16n * 1_024n ** 2n;
 

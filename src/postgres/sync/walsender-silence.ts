@@ -27,8 +27,8 @@ interface Seen {
   /** When the standby fell behind the primary, or undefined if it is caught up. */
   readonly lackingSince: Milliseconds | undefined;
   /**
-   * Whether `update` has already returned this walsender. The caller then terminates the walsender, but it can take a
-   * moment to exit.
+   * Whether `update` has already returned this walsender. The caller terminates each returned walsender, which can take
+   * a moment to exit.
    */
   readonly isReported: boolean;
 }
@@ -75,7 +75,10 @@ function seenNow(
   };
 }
 
-/** A standby that has nothing to acknowledge replies only every wal_receiver_status_interval. */
+/**
+ * Whether the standby has stopped replying. An idle standby gets more time, because it replies only every
+ * wal_receiver_status_interval.
+ */
 function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationLook, now: Milliseconds): boolean {
   const silence = now - repliedAt;
   const lacks = lackingSince !== undefined && now - lackingSince >= OUTSTANDING;

@@ -25,8 +25,8 @@ export interface OutputUpdaterOptions {
    */
   readonly backoff?: Backoff;
   /**
-   * How often pgcm checks whether the generated file needs an update because the standbys have changed; by default
-   * every 3 s.
+   * How often to check that the generated file is up to date (default: every 3 s). It can become outdated when the
+   * standbys change.
    */
   readonly lookInterval?: Milliseconds;
 }
@@ -42,9 +42,9 @@ const BACKOFF: Backoff = { min: 1_000, max: 60_000 };
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
- * When the primary changes, pgcm updates PgBouncer first, because clients are waiting for it. The config files of other
- * programs (outputs) come second, so that their reload commands do not slow PgBouncer down. This is the longest time
- * that an output waits for PgBouncer.
+ * The longest time that an output (the config file of another program) waits for PgBouncer to be updated. When the
+ * primary changes, PgBouncer goes first, because its clients are waiting and the reload commands of other programs
+ * could slow it down.
  */
 const PGBOUNCER_HEAD_START: Milliseconds = 300;
 
@@ -112,7 +112,7 @@ export class OutputUpdater implements Service {
     }
   }
 
-  /** Runs `work`, and aborts it when there is a new route. So a new route does not wait for a command that hangs. */
+  /** Runs `work`, and aborts it when the route changes, so that a hung reload command cannot delay the new route. */
   async #untilNewRoute(
     route: Route,
     signal: AbortSignal,

@@ -21,7 +21,9 @@ export const FILE_PLACEHOLDER = '{file}';
 export class TemplatedOutput implements Output {
   readonly name: string;
   readonly #options: OutputSettings;
-  /** The path of a marker file that exists while a reload is pending, so that pgcm remembers this after a restart. */
+  /**
+   * The path of a marker file that exists while a reload is pending, so that the reload still happens if pgcm restarts.
+   */
   readonly #marker: string;
   #template: TemplateFile | undefined;
   #owner: Attributes | undefined;
@@ -67,7 +69,7 @@ export class TemplatedOutput implements Output {
     return { template: this.#template.template, staleTemplate };
   }
 
-  /** Runs the configured command `check` on the new file, before the new file replaces the old file. */
+  /** Runs the user's `check` command on the new config file before it replaces the old one. */
   async #check(temporary: string, signal: AbortSignal): Promise<void> {
     const { check, timeout, file, reload } = this.#options;
     try {

@@ -52,8 +52,8 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, it takes the lock under the id of a dead
-   * run (a `pgcm failover` process that has died). The id in `self` is used only if no dead run is known.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, the command takes the lock under the id of
+   * a dead run (a `pgcm failover` process that has died). The id in `self` is used only if no dead run is known.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -62,7 +62,7 @@ export interface CleanupContext {
   readonly say: (line: CleanupLine) => void;
 }
 
-/** After a change, a node or proxy may report the old state for this long. */
+/** How long to wait for nodes and proxies to report their new state after the clean-up. */
 const SETTLE: Milliseconds = 3_000;
 const LOOK_INTERVAL: Milliseconds = 200;
 
@@ -70,8 +70,8 @@ const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
  * The time limit for finding out whether the holder of the lock is alive. A live holder renews its etcd lease.
- * The holder could be pgsql-cluster-manager, the predecessor of pgcm, which uses a 60 s lease. It takes 30 s to tell
- * whether such a lease is being renewed.
+ * The holder could be pgsql-cluster-manager, the predecessor of pgcm, which uses a 60 s lease. The limit must exceed
+ * the 30 s that it takes to tell whether such a lease is being renewed.
  */
 const LONGEST_LOOK: Milliseconds = 45_000;
 
@@ -170,7 +170,7 @@ interface Authority {
 /**
  * Takes the lock under the id of a dead run. That run may have asked the cluster manager to move the primary. This
  * function removes that request, releases the clients, and then releases the lock. If the request cannot be removed,
- * the clients stay paused. Otherwise they could resume on a primary that is about to stop.
+ * the clients stay paused, because the primary may be about to stop.
  */
 async function cleanUpAfter(
   context: CleanupContext,

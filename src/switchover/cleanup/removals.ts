@@ -110,11 +110,11 @@ async function waitUntilRunning(
 }
 
 /**
- * A run of `pgcm failover` that died may have asked the cluster manager to move the primary. This function removes that
- * request from the cluster manager. `mandate` contains the id of the run. Any node that answers can remove the request.
- * @returns whether clients can be resumed, which is not the case while the primary might still move. If no node answers
- * and no request is known, the result is true. This lets an administrator release the clients even while `pgcm
- * supervise` is down on all nodes.
+ * Withdraws the request to move the primary that a dead `pgcm failover` may have left in the cluster manager. `mandate`
+ * contains the id of that switchover. Any node that answers can remove the request.
+ * @returns true if clients can be resumed, or false if the primary might still move. The result is also true if no node
+ * answers and pgcm knows of no request. This lets an administrator release the clients even while `pgcm supervise` is
+ * down on all nodes.
  */
 export async function removeMove(
   { options, say }: CleanupContext,
@@ -151,8 +151,8 @@ export async function removeMove(
 }
 
 /**
- * Removes the etcd entry of a proxy that is permanently gone. After that, checks no longer report that this proxy is
- * missing.
+ * Removes the etcd entry of a proxy that is permanently gone. After that, `pgcm status` and `pgcm failover` no longer
+ * report this proxy as missing.
  */
 export async function forgetProxy(
   { options, proxies, say }: CleanupContext,

@@ -7,7 +7,7 @@ import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import type { Step } from '../pipeline.js';
 
-/** Only one switchover runs in a cluster at a time. */
+/** Takes the failover lock in etcd, so that only one switchover at a time runs in the cluster. */
 export const lock: Step<SwitchoverContext> = {
   name: 'lock',
   refuses: true,

@@ -21,7 +21,7 @@ export const migrate: Step<SwitchoverContext> = {
   name: 'migrate',
   describe: ({ options, plan }) =>
     `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}, ` +
-    `which has ${formatDuration(options.promoteTimeout)} to accept writes`,
+    `which must start accepting writes within ${formatDuration(options.promoteTimeout)}`,
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
@@ -70,7 +70,7 @@ const refusals = [
 /** If a node does not answer within this time, pgcm also asks the next node, to keep the pause short. */
 const HEAD_START: Milliseconds = 1_000;
 
-/** pgcm stops trying other nodes this long before the deadline, because their answers would come too late. */
+/** If less than this time is left before the deadline, pgcm asks no more nodes: they would answer too late. */
 const ENOUGH_TO_ASK: Milliseconds = 100;
 
 async function requestMove(context: SwitchoverContext): Promise<Located> {
@@ -83,8 +83,8 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 
 /**
  * Requests the move in clusters where `pgcm supervise` does not run on the database hosts. There, each supervise
- * process serves all members. If one process does not answer, pgcm tries the next one, or retries until the process is
- * back. Retrying is safe, because the cluster manager detects duplicate requests.
+ * process serves all members. If one process does not answer, pgcm tries the next one, and keeps retrying until
+ * moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
  *
  * A process that did not answer may still have sent the request to the cluster manager. Then the next process may see
  * no primary, because the move has begun. In that case, pgcm waits until the target is the primary.
@@ -118,8 +118,9 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Asks the nodes to start the move, beginning with the primary. It is safe to ask several nodes. The request contains
- * the target and the id of this switchover, so all nodes request the same move.
+ * Sends the move request to `pgcm supervise` on the nodes, trying the primary's node first. It is safe to ask several
+ * nodes: the request contains the target and the switchover id, so they all forward the same move to the cluster
+ * manager.
  */
 async function requestThroughNodes(context: SwitchoverContext): Promise<Located> {
   const { options } = context;

@@ -19,7 +19,8 @@ import { Watched } from '../watched.js';
 import { release } from './release.js';
 
 /**
- * Added to pause-timeout, so that a node that cannot pause has time to report why before this step times out.
+ * This step waits this much longer than pause-timeout, so that a node that fails to pause has time to report the
+ * reason.
  */
 const GRACE: Milliseconds = 2_000;
 
@@ -57,9 +58,9 @@ export const pause: Step<SwitchoverContext> = {
 };
 
 /**
- * Looks again for transactions that would delay the pause, because new transactions may have begun during the
- * checkpoint. With --terminate-blockers, pgcm also terminates old transactions.
- * @throws PgcmError `refused` if such a transaction is still open and --force is not set
+ * Looks for transactions that would delay the pause. An earlier step has already checked this, but new transactions may
+ * have begun during the `checkpoint` step. With --terminate-blockers, pgcm also terminates old transactions.
+ * @throws PgcmError `refused` if a blocking transaction is still open and --force is not set
  */
 async function removeBlockers(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const { options } = context;
@@ -106,7 +107,9 @@ async function terminate(
   return ended.length > 0;
 }
 
-/** Reads the current route, and decides whether to pause each PgBouncer through its proxy or through the node API. */
+/**
+ * Reads the current route, and decides whether to pause each PgBouncer through its proxy or through the failover API.
+ */
 async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise<Pausing> {
   const { options, facts, watched } = context;
   if (watched === undefined) throw new PgcmError('internal', 'the keys in etcd are not watched');
@@ -149,7 +152,7 @@ async function pauseAll(context: SwitchoverContext, pausing: Pausing, signal: Ab
     { proxies: pausing.proxies.size, endpoints: pausing.byRpc.map(({ endpoint }) => endpoint) },
     'asking all PgBouncers to pause their clients',
   );
-  // The first failure stops the other pauses. Clients must not wait for a pause that cannot succeed.
+  // The first failure cancels the other pause calls. Clients must not wait for a pause that cannot succeed.
   const stop = new AbortController();
   const on = manyListeners(AbortSignal.any([signal, stop.signal]));
   const startedAt = monotonic();
@@ -184,7 +187,7 @@ async function pauseProxies(context: SwitchoverContext, signal: AbortSignal): Pr
   log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
 }
 
-/** Pauses the PgBouncers of a node without a proxy. If the PgBouncers are already paused, this takes almost no time. */
+/** Pauses the PgBouncers of a node that has no proxy. If they are already paused, this takes almost no time. */
 async function pauseNode(
   context: SwitchoverContext,
   api: NodeApi,
@@ -195,13 +198,16 @@ async function pauseNode(
   await insist(signal, () => api.pause(order, mandateOf(context), signal));
 }
 
-/** Moving the primary takes about this long. If the pause ended during the move, clients would see errors. */
+/**
+ * How much of the pause to reserve for moving the primary. If the pause ended during the move, clients would see
+ * errors.
+ */
 const MOVE_TAKES: Milliseconds = 3_000;
 
 /**
- * Checks right before the move that all clients still wait, and that the pause lasts long enough. A restart of `pgcm
- * supervise` or `pgcm proxy` would have ended the pause on that host. If this process has stalled, the pause may be
- * about to expire.
+ * Called right before the primary is moved. Checks that all clients are still paused, and that enough of the pause is
+ * left. A restart of `pgcm supervise` or `pgcm proxy` would have ended the pause on that host. If this process has
+ * stalled, the pause may be about to expire.
  * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary has not moved yet, so the
  * switchover can still be undone.
  */

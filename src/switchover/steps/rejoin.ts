@@ -8,8 +8,8 @@ import { apiOf, insist, mandateOf } from '../nodes.js';
 import { bounded, type Step } from '../pipeline.js';
 
 /**
- * Extra time on top of rejoin-timeout, in case `pgcm supervise` restarts on the old primary and the request has to be
- * retried.
+ * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
+ * restarts on the old primary.
  */
 const GRACE: Milliseconds = 3_000;
 

@@ -17,7 +17,7 @@ import { unmigrate } from './unmigrate.js';
 /** How long one node may take to report whether it accepts writes. */
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
-/** Lets clients continue. After a successful move, they continue at the new primary. */
+/** Resumes the paused clients. After a successful move, they continue at the new primary. */
 export const release: Undo<SwitchoverContext> = {
   name: reportedSteps.release,
   clientsFirst: true,
@@ -73,7 +73,8 @@ async function routeForClients(
 
 /**
  * Finds the node at which clients can continue. If that is the old primary, pgcm first cancels its request to move the
- * primary. Otherwise the cluster manager could still demote the node after the clients have returned to it.
+ * primary. If the request stayed in place, the cluster manager could still demote the node after the clients have
+ * returned to it.
  */
 async function settledNode(context: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const first = await writableNode(context, signal);
@@ -94,7 +95,7 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
 
 /**
  * The only node that accepts writes.
- * @throws PgcmError `no-primary` or `two-primaries`, with the answer of every node
+ * @throws PgcmError with the code `no-primary` or `two-primaries`. The message includes every node's answer.
  */
 async function writableNode({ facts }: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const answers = await Promise.all(

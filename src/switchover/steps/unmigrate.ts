@@ -12,7 +12,7 @@ const RETRY_INTERVAL: Milliseconds = 200;
 
 /**
  * The `migrate` step asks the cluster manager to move the primary. The cluster manager may keep that request even after
- * the move, so this step removes it. Requests made by an administrator are left alone.
+ * the move, so the `unmigrate` step removes it. Requests made by an administrator are left alone.
  */
 export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',
@@ -32,7 +32,7 @@ export const unmigrate: Undo<SwitchoverContext> = {
   },
 };
 
-/** Asks one node after another until a node has removed the request. */
+/** Asks the nodes in turn to remove the request to move the primary. Returns the first node that succeeds. */
 async function removeThrough(
   context: SwitchoverContext,
   apis: readonly NodeApi[],

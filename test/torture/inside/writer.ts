@@ -14,8 +14,8 @@ interface Row {
 }
 
 /**
- * One client. It makes one autocommit insert at a time, and uses each id only once. After an error, it opens a new
- * connection. With several hosts, it looks for the one that accepts writes, like libpq with
+ * A database client of the torture test. It runs one autocommit INSERT at a time, and never reuses a row id. After an
+ * error, it opens a new connection. With several hosts, it looks for the one that accepts writes, like libpq with
  * target_session_attrs=read-write.
  */
 export class Writer {
@@ -126,7 +126,7 @@ async function takesWrites(connection: Client): Promise<boolean> {
   return rows[0]?.standby === false;
 }
 
-/** Half of the statements use the simple protocol, and the other half use the extended protocol. */
+/** Builds the INSERT. Even ids use the simple query protocol, and odd ids use the extended query protocol. */
 function statement(table: string, id: number, client: number): [string, unknown[]?] {
   const insert = `insert into ${table} (id, client) values`;
   const returning = 'returning server, timeline';

@@ -1,5 +1,5 @@
 /**
- * Generates the load for the torture test. It runs on the client host, and starts database clients that write
+ * Generates the load for the torture test. This program runs on the client host, and starts database clients that write
  * continuously.
  * Usage: writers-main.js CONFIG (WritersConfig as JSON)
  */

@@ -1,14 +1,20 @@
 import { readFile, rename } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import type { ProxyState } from '../domain/switchover.js';
+import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { PgBouncer } from '../pgbouncer/console.js';
 import { packageFile } from '../util/package-root.js';
 import { newPassword } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
+import { reading, withEtcd } from './etcd.js';
+import type { Surroundings } from './init.js';
 import { places, ports } from './places.js';
 import { until } from './steps.js';
 import { allOfPgcm, type System } from './system.js';
 
 const INI = `${places.bouncer}/pgbouncer.ini`;
 const USERS = `${places.bouncer}/userlist.txt`;
+const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
 
 /** `pgcm proxy` writes into this folder, and PgBouncer reads it. */
 const folder = { owner: 'pgcm-proxy:postgres', mode: 0o2750 };
@@ -52,10 +58,24 @@ export async function startBouncer(
   if ((await system.read(INI)) !== undefined) await rename(INI, `${INI}.before-pgcm`);
   await system.write(USERS, `"pgbouncer" "${password}"\n`, file);
   await system.enable('pgcm-proxy');
-  const look = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
   const isWritten = async (): Promise<boolean> => (await system.read(INI)) !== undefined;
-  await until('waiting for the configuration of PgBouncer', 30_000, isWritten, look, signal);
+  await until('waiting for the configuration of PgBouncer', 30_000, isWritten, PROXY_ADVICE, signal);
   await system.run('systemctl', ['enable', '--quiet', 'pgbouncer']);
   await system.run('systemctl', ['restart', 'pgbouncer']);
   await until('starting PgBouncer', 30_000, isReady, 'Look at its log: journalctl --unit pgbouncer', signal);
+}
+
+/**
+ * Waits until the proxy of this host reports in etcd that its PgBouncer works. The proxy can take a few seconds to
+ * notice that PgBouncer has started. Until then, `pgcm failover` would refuse to run.
+ */
+export async function waitForProxy(etcdEndpoints: readonly string[], given: Surroundings): Promise<void> {
+  const { log, signal } = given;
+  const isReadyHere = ({ host, route, error, bouncers }: ProxyState): boolean =>
+    host === hostname() && route !== undefined && error === '' && bouncers.every((one) => one.error === '');
+  await withEtcd(etcdEndpoints, given, (etcd) => {
+    const registry = new EtcdProxyRegistry(etcd, reading, log);
+    const isReady = async (): Promise<boolean> => (await registry.list(signal)).proxies.some(isReadyHere);
+    return until('waiting for pgcm proxy', 30_000, isReady, PROXY_ADVICE, signal);
+  });
 }

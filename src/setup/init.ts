@@ -1,7 +1,7 @@
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
-import { startBouncer } from './bouncer.js';
+import { startBouncer, waitForProxy } from './bouncer.js';
 import { newAuthority } from './certificates.js';
 import { clusterSecrets, newSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { clientUrl, etcdAccess } from './configuration.js';
@@ -80,7 +80,13 @@ export async function initSteps(given: Surroundings, data: string): Promise<read
         await createRoles(system, secrets);
       },
     },
-    { what: 'start PgBouncer', run: () => startBouncer(system, 'database', port, signal) },
+    {
+      what: 'start PgBouncer',
+      run: async () => {
+        await startBouncer(system, 'database', port, signal);
+        await waitForProxy(endpoints, given);
+      },
+    },
     { what: 'let other hosts join', run: () => acceptHosts(system) },
   ];
 }

@@ -2,7 +2,7 @@ import { dirname, join } from 'node:path';
 import type { z } from 'zod';
 import { PgcmError } from '../domain/errors.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
-import { startBouncer } from './bouncer.js';
+import { startBouncer, waitForProxy } from './bouncer.js';
 import { publicKeyOf } from './certificates.js';
 import type { Place } from './cluster-secrets.js';
 import { appHostConfig, clientUrl, etcdAccess } from './configuration.js';
@@ -106,7 +106,10 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
     },
     {
       what: 'start PgBouncer',
-      run: () => startBouncer(system, 'database', joined().secrets.place.port, signal),
+      run: async () => {
+        await startBouncer(system, 'database', joined().secrets.place.port, signal);
+        await waitForProxy(joined().endpoints, given);
+      },
     },
     { what: 'let other hosts join through this host, too', run: () => acceptHosts(system) },
   ];
@@ -135,12 +138,13 @@ async function copyConfiguration(
 export function appSteps(given: JoinOptions): readonly Step[] {
   const { via, host, system, signal, externalEtcd } = given;
   let port = 0;
+  let endpoints: readonly string[] = [];
   return [
     {
       what: `ask ${via} to admit this host`,
       run: async () => {
         const answer = await askToJoin(given, { kind: 'app' }, appAnswer);
-        port = answer.port;
+        ({ port, endpoints } = answer);
         await system.write(places.ca, answer.authority, everybody);
         await system.write(places.cert, answer.certificate, everybody);
         await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, allOfPgcm);
@@ -153,6 +157,7 @@ export function appSteps(given: JoinOptions): readonly Step[] {
       what: 'start PgBouncer',
       run: async () => {
         await startBouncer(system, 'app', port, signal);
+        await waitForProxy(endpoints, given);
         await system.enable('pgcm-renew.timer');
       },
     },

@@ -23,7 +23,7 @@ const leadMs = 3_000;
 /** How much time the chart shows before the start and after the end of `pgcm failover`. */
 const marginMs = 700;
 
-/** @returns the problems that judge() found. The list is empty if the demo succeeded */
+/** Runs the demo. Returns the problems that it found, or an empty list if the demo succeeded. */
 export async function demonstrate(playground: Playground, options: DemoOptions): Promise<string[]> {
   const { tell, print, signal } = options;
   await showDryRun(playground, options);

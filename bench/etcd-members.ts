@@ -12,7 +12,7 @@ interface EndpointStatus {
   readonly Status: { readonly header: { readonly member_id: string }; readonly leader: string };
 }
 
-/** @throws if an etcd member does not answer */
+/** Lists the etcd members, one per Postgres host. Throws if one of them does not answer. */
 export async function etcdMembers(playground: Playground): Promise<readonly EtcdMember[]> {
   const hosts = await playground.hosts('postgres');
   const text = await etcdctl(playground, hosts, 'endpoint', 'status', '-w', 'json');

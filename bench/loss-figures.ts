@@ -6,7 +6,10 @@ import { longestGap, longestWait, lostAndDoubt, mostPerClient, slowestRate, spre
 import type { LossReport } from './loss.js';
 import { clientsOf } from './switch.js';
 
-/** The figures of one run. `manager` is the time from the failure until a node accepted a write. */
+/**
+ * The figures of one run. `manager` is the time that the cluster manager needed: from the failure of the primary until
+ * a node accepted writes again.
+ */
 export interface LossFigures extends RunFigures {
   readonly errorsPerClient: number;
   /** How long fencing took, or undefined if the lost host was not fenced. `manager` includes this time. */

@@ -54,7 +54,7 @@ export interface Target {
 export interface LoadConfig {
   readonly targets: readonly Target[];
   readonly table: string;
-  /** The clients stop on their own after this time, even if the benchmark was killed. */
+  /** The clients stop on their own after this time, so they do not run forever if the benchmark is killed. */
   readonly seconds: number;
   /**
    * Statements per second, per client. A client waits for each statement to finish before it sends the next.
@@ -82,7 +82,7 @@ export interface ProbeConfig {
   readonly intervalMs: number;
 }
 
-/** Settings for a group of simulated proxies. They are numbered from `first` to `end` - 1. */
+/** Settings for a group of simulated proxies. The proxies are numbered from `first` to `end` - 1. */
 export interface ProxiesConfig {
   readonly first: number;
   readonly end: number;

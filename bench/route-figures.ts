@@ -34,8 +34,8 @@ export interface RouteFigures {
    */
   readonly acked_ms: Percentiles;
   /**
-   * How often a proxy missed the deadline `limitMs` for a route. Misses are counted separately for applying and for
-   * confirming, and the larger count is reported. Skipping to a newer route before the deadline is not a miss.
+   * How often a proxy failed to apply a route (or a newer one) within `limitMs`. Late or missing confirmations are
+   * counted in the same way, and this field is the larger of the two counts.
    */
   readonly missed: number;
   /** How often a proxy applied or confirmed an older route after a newer route. */

@@ -50,7 +50,9 @@ export interface ProxiesReport {
   readonly proxies: number;
   readonly without_proxies: Series;
   readonly with_proxies: Series;
-  /** How much the additional proxies increase the median of overhead_ms, the wait that pgcm itself causes. */
+  /**
+   * How much the median overhead_ms grows with the additional proxies. overhead_ms is the delay caused by pgcm itself.
+   */
   readonly growth_ms: number;
 }
 
@@ -76,7 +78,7 @@ export async function benchSwitchover(
 }
 
 /**
- * Adds the write load of pgbench, and alternates between runs with and without the CHECKPOINT before the switchover.
+ * Measures switchovers under pgbench load. Every second run skips the CHECKPOINT that precedes a switchover.
  */
 export async function benchWithPgbench(
   playground: Playground,
@@ -136,7 +138,7 @@ class PgbenchRuns {
   }
 }
 
-/** Measures all runs twice: first without additional proxies, then with them. */
+/** Runs the benchmark twice: first on the cluster as it is, then with additional proxies. */
 export async function benchWithProxies(
   playground: Playground,
   options: SwitchoverOptions,
@@ -223,7 +225,10 @@ async function switchWithRetries(
   }
 }
 
-/** Reasons why the results of this run may be inaccurate. */
+/**
+ * Reasons why the results of this run may be inaccurate. manager_ms is the time that the cluster manager took to move
+ * the primary.
+ */
 function accuracyWarnings(
   { longestProbeGap, moveIssued, writable }: SwitchResult,
   { rate }: RunFigures,

@@ -15,7 +15,7 @@ export interface PlaygroundChoice {
 
 /**
  * Creates a playground (a test cluster on this machine), runs `work` with it, and removes the playground. With `keep`,
- * the playground stays if the work succeeds. With `running`, an existing playground is used and never removed.
+ * the playground is removed only if `work` throws. With `running`, an existing playground is used and never removed.
  */
 export async function withPlayground<T>(
   { name, up, running, keep, log, signal }: PlaygroundChoice,

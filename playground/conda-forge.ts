@@ -59,7 +59,7 @@ export async function installFromCondaForge(
       'micromamba',
       [
         ...['create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge'],
-        // On playground hosts, the programs must look for their files under `mountedAt`, hence --relocate-prefix.
+        // --relocate-prefix makes the programs look for their files where playground hosts mount them.
         ...['--prefix', prefix, '--relocate-prefix', packages[name].mountedAt(version), `${name}=${version}`],
       ],
       { timeoutMs: downloadDeadlineMs, signal },

@@ -2,8 +2,8 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 /**
- * Calls `callback` for each line of a stream. The caller must handle the stream's errors. readline re-emits these
- * errors, and an unhandled error event would crash the process. So this function catches and discards the duplicates.
+ * Calls `callback` for each line of a stream. The caller must handle errors on the stream itself. readline emits each
+ * of these errors a second time, so it gets a no-op error handler. Without one, the process would crash.
  */
 export function onLine(stream: Readable, callback: (line: string) => void): void {
   createInterface(stream).on('line', callback).on('error', ignore);

@@ -20,11 +20,11 @@ export interface PlaygroundPaths {
   /** The socket of the simulated power switch, which fences nodes. It exists only inside the playground. */
   readonly powerSocket: string;
   readonly logs: string;
-  /** Mount point of the playground's tmpfs. Outside the playground this is an empty folder. */
+  /** Mount point of the playground's tmpfs. Outside the playground's mount namespace, this folder is empty. */
   readonly world: string;
   /**
-   * Every process that holds a lock or the namespaces of the playground has this text as a command-line argument.
-   * `down` uses it to find these processes.
+   * A command-line argument by which the playground's `down` command finds processes. It marks every process that holds
+   * a lock of the playground or keeps its namespaces alive.
    */
   readonly marker: string;
 }
@@ -84,7 +84,7 @@ function usableFolder(variable: string, environment: NodeJS.ProcessEnv, preset: 
   return folder;
 }
 
-/** @throws PlaygroundError if the folder cannot be created */
+/** Creates the folder with mode 0700, unless it exists. Throws a PlaygroundError on failure. */
 export function makePrivate(folder: string): void {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });

@@ -33,8 +33,8 @@ const capabilities = [
 ];
 
 /**
- * Each playground host uses an overlay of this machine's root file system. The overlay does not show file systems that
- * are mounted below /. So these folders must be on the same file system as /.
+ * Each playground host uses an overlay of this machine's root file system. The overlay does not include other mounts,
+ * so these folders must be on the root file system.
  */
 const partsOfRoot = ['/usr', '/etc', '/var', '/var/lib', '/opt', '/bin', '/lib', '/sbin'];
 
@@ -115,8 +115,7 @@ function checkRights() {
   ]);
   if (probe !== '') return [`This machine cannot create namespaces: ${probe}`];
   if (!inPath('ip')) return [];
-  // The network of a playground needs two types of links: bridge and veth. Each type is a kernel module, which the
-  // kernel of a container host may lack.
+  // A playground needs bridge and veth network devices. The host of a container may lack their kernel modules.
   const links = [
     { kind: 'bridge', args: [] },
     { kind: 'veth', args: ['peer', 'name', 'probe1'] },

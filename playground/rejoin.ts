@@ -89,7 +89,7 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
  * lost primary, and on a standby that had received more WAL than the promoted standby. On such a node, this function
  * copies the data again from the new primary.
  *
- * @returns whether the data had to be copied
+ * @returns whether this function copied the data
  */
 export async function rebuild(playground: Playground, lost: string, primary: HostStatus): Promise<boolean> {
   await waitUntil(`${lost} is started and online in the cluster`, startedWithinMs, async () => {

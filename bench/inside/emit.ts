@@ -2,7 +2,7 @@ const flushMs = 200;
 
 /**
  * Writes measurements (records) to standard output as JSON lines, a few times per second. Writing each record
- * separately would cost more CPU time than the inserts that are measured.
+ * separately would cost more CPU time than the INSERT statements that the benchmark measures.
  */
 export class Emitter {
   #lines: string[] = [];

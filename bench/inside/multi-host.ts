@@ -6,7 +6,7 @@ export interface Session {
 
 /**
  * Tries the hosts in their order and returns the first connection that accepts writes. libpq does the same with several
- * hosts and target_session_attrs=read-write. @throws the error of the last host
+ * hosts and target_session_attrs=read-write. If no host accepts writes, this function throws the last host's error.
  */
 export async function firstWritable<S extends Session>(
   hosts: readonly string[],

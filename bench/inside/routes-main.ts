@@ -1,6 +1,6 @@
 /**
  * Measures how fast proxies apply a new route (the address of the primary). Runs in a separate root file system in
- * which etcd is installed, and starts three etcd members there. Usage: routes-main.js CONFIG (RoutesConfig as JSON).
+ * which etcd is installed, and starts three etcd members there. The only argument is a RoutesConfig as JSON.
  * The last line of the output is the report.
  */
 import { EtcdServers } from '../../test/contract/etcd-server.js';

@@ -22,7 +22,7 @@ export class SimulatedBouncer implements Bouncer {
   #databases: readonly BouncerDatabase[] = [];
   #loginRetry = loginRetryOfFile;
   #isPaused = false;
-  /** The open file that stores whether this PgBouncer is paused. */
+  /** The descriptor of the file that stores whether this PgBouncer is paused. */
   readonly #state: number;
 
   constructor(

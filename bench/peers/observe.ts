@@ -33,8 +33,8 @@ export interface ObserveOptions {
 const leadMs = 3_000;
 const pollMs = 50;
 /**
- * If the clients have not resumed writing within this time, the benchmark gives up. All cluster managers fail over
- * faster than this, even with their default timeouts.
+ * If the clients have not resumed writing within this time, the benchmark gives up. All cluster managers in the
+ * benchmark fail over faster than this, even with their default timeouts.
  */
 const recoveredWithinMs = 150_000;
 

@@ -13,7 +13,7 @@ const shorterTimes = {
   primary_demote_timeout: 8_000,
 } as const;
 /**
- * A primary that is cut off stops itself after this time, in seconds. This time must be shorter than
+ * A primary that is cut off from the network stops itself after this many seconds. This timeout must be shorter than
  * primary_demote_timeout, after which another node is promoted.
  */
 const shorterPartitionTimeout = 5;

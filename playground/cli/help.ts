@@ -7,7 +7,7 @@ The packages and settings of this machine stay as they are.
 Commands (NODE is the name of a host, for example pg01 or client01)
   up                   start a cluster and wait until it works
   down                 remove the cluster completely, even after an \`up\` that failed or was interrupted
-  status               show which hosts are on and which node is the primary
+  status               show which hosts are running, and which node is the primary
   exec NODE [CMD...]   run a command on a host, or open a shell if you give no command
   psql NODE [ARGS...]  run psql as the user postgres on a Postgres node
   kill NODE            cut the power of a host; the host stops at once and closes no connections
@@ -32,10 +32,10 @@ Options of \`up\`
                        run on the Postgres nodes.
   --nodes N            number of Postgres nodes, 1 to 9 (3); they are called pg01, pg02, ...
   --apps N             number of application hosts, which are called app01, app02, ...
-                       0 to 9 (1). With Patroni: 1 to 9 (2).
-  --agent NAME         only with Pacemaker: the resource agent that runs PostgreSQL (pgcm). Use pgcm for pgcm's own
+                       N can be 0 to 9 (1), or with Patroni 1 to 9 (2).
+  --agent NAME         only with Pacemaker: the resource agent for PostgreSQL (default: pgcm). Use pgcm for pgcm's own
                        agent, or stock for ocf:heartbeat:pgsql.
-  --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. synchronous_mode=false turns on
+  --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. synchronous_mode=false selects
                        asynchronous replication. You can use this option several times.
   --release NAME       Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
   --installed          boot real Debian hosts with systemd, and install pgcm there as described in README.md. This

@@ -140,8 +140,8 @@ async function purge(args: Arguments): Promise<number> {
 }
 
 /**
- * Deletes the package cache. It holds the packages installed for the playground's hosts, and a template data directory
- * for new Postgres nodes.
+ * Deletes the package cache. The cache contains the Debian packages installed for the playground's hosts, and a
+ * template data directory for new Postgres nodes.
  * @returns false if there was no cache
  * @throws PlaygroundError if a playground or another command is using the cache
  */

@@ -78,7 +78,7 @@ export class Hosts {
 
   /**
    * Creates a host, and waits until it has booted. The address must be in the network 10.0.0.0/24.
-   * @param original an existing host whose disk is copied. By default, the new host is a fresh Debian installation.
+   * @param original the name of an existing host to clone. By default, the new host is a fresh Debian installation.
    */
   async up(host: string, address: string, original?: string): Promise<void> {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));
@@ -112,7 +112,7 @@ export class Hosts {
     await this.control(host, 'copy', file, path);
   }
 
-  /** Power loss: kills all processes of the host. */
+  /** Simulates a power loss by killing all processes of the host. */
   async kill(host: string): Promise<void> {
     await this.control(host, 'kill');
   }

@@ -71,7 +71,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
-      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target of the switchover reads it. `pgcm supervise` deletes the key when the switchover ends or loses its lock.',
+      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The standby that is to become the primary reads the key. `pgcm supervise` deletes the key when the switchover ends or loses its lock.',
     record: moveRequest,
   },
   {
@@ -80,7 +80,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'The topology describes the primary and its standbys. `pgcm supervise` writes this key when a field changes. If the primary changes, the same transaction also writes the ' +
       'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. To tell which is older, it compares the system ' +
-      'identifiers first and then the timelines: a lower number means older. If both ' +
+      'identifiers first and then the timelines: a lower number means older. If both numbers ' +
       'are equal and the two topologies name different working primaries, the stored topology is kept. To publish an ' +
       'older topology on purpose, for example after you have restored PostgreSQL from a backup, delete this key.',
     record: topology,
@@ -89,7 +89,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
-      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes it just before its promotion. At other times, `pgcm supervise` on the node of the primary writes ' +
+      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes it just before its promotion. Between promotions, `pgcm supervise` on the node of the primary writes ' +
       'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
       'this key by hand. Without this key, no member is promoted. If the key is lost, recreate it with `pgcm adopt`.',
     record: entitlement,
@@ -115,7 +115,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The status',
     where: 'pgcm status --json',
     about:
-      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The proxies, the lock, the pause request and the reports ' +
+      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The nested objects for the proxies, the lock, the pause request and the switchover reports ' +
       'have the fields that are described above.',
     record: clusterStatus,
   },
@@ -133,7 +133,7 @@ const INTRODUCTION = `# Records
 
 This page describes the JSON that pgcm keeps in etcd, and the JSON that its commands print.
 
-- All keys begin with the value of the option \`etcd-namespace\`.
+- In etcd, each key on this page is prefixed with the value of the option \`etcd-namespace\`.
 - pgcm checks every record that it reads. If a record does not match this description, pgcm does not use the record, and
   reports its key.
 - pgcm ignores fields that are not described here, so that later versions of pgcm can add fields.

@@ -63,8 +63,8 @@ function build(loud) {
     if (typescript.some((file) => !existsSync(outputOf(file)))) {
       rmSync(inRepository('dist', '.tsbuildinfo'), { force: true });
     }
-    // tsc writes files even if there are type errors. In that case, we do not write the stamp file, so the next run
-    // compiles again.
+    // tsc emits output even if there are type errors. So only the stamp file, written last, marks a build as
+    // successful.
     const status = node([inRepository('node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json']);
     if (status !== 0) throw new Problem(`the code does not compile: tsc exited with status ${status}`);
     removeStale(typescript);

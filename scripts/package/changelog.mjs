@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { inRepository } from '../lib/checkout.mjs';
 
-/** Converts only the first section of CHANGELOG.md. Its title (a version or "Unreleased") is ignored. */
+/** Converts only the newest section of CHANGELOG.md, without the section's heading (a version or "Unreleased"). */
 export function changelog({ version, maintainer, date, wrap }) {
   const [, newest = ''] = readFileSync(inRepository('CHANGELOG.md'), 'utf8').split(/^## .*\n/m);
   // Put each list item, title and paragraph on a single line.

@@ -6,7 +6,7 @@ import { inRepository } from '../lib/checkout.mjs';
  * @typedef {object} Part a third-party program or library
  * @property {string} name the name and the version
  * @property {string} licence the SPDX name
- * @property {string[]} texts the files with the text of the licence
+ * @property {string[]} texts the paths of the licence files
  */
 
 /** Every Debian host already has the texts of these licences. */

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { Problem } from '../lib/problem.mjs';
 
-/** How to install programs that a Debian machine may not have. */
+/** How to install programs that a Debian machine might lack. */
 const installation = {
   micromamba: 'see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html',
   'aarch64-linux-gnu-strip': 'apt install binutils-aarch64-linux-gnu',

@@ -12,8 +12,8 @@ const minute = 60_000;
 
 /**
  * The kinds of tests. `share`: how much of the machine a file needs. `inLayer`: the tests need servers such as PostgreSQL,
- * so they run in the file system layer that has the playground's packages. The timeouts are generous, so that they
- * catch a hung file without firing on a slow machine.
+ * so they run in the playground's root file system (the "layer"), where these servers are installed. The timeouts are
+ * generous, so that they catch a hung file without firing on a slow machine.
  */
 const kinds = {
   unit: { share: WHOLE_MACHINE / 12, timeoutMs: 5 * minute, inLayer: false },
@@ -26,8 +26,8 @@ const kinds = {
 };
 
 /**
- * The folder for the playgrounds of this run. After each test file, it is checked for playgrounds that the tests left
- * behind.
+ * The folder for the playgrounds of this run. After each test file, the runner looks here for playgrounds that the
+ * tests left behind.
  */
 const playgrounds = `/run/pgcm-test-${process.pid}`;
 
@@ -75,8 +75,8 @@ export function removePlaygroundFolder() {
 
 /**
  * Splits the files into two groups: those that must run alone, and those that can run in parallel. Each group is a list
- * of chains. A chain is a list of files that run one after another. All files that share a playground form one chain.
- * Every other file is a chain of its own.
+ * of chains. A chain is a list of files that run one after another. Files that use the same shared playground form one
+ * chain. Every other file is a chain of its own.
  */
 export function plan(files) {
   const inChains = (some) => {

@@ -64,15 +64,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'remove a lost host from the cluster',
     about: [
       'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
-        '`pgcm leave` on it instead. If pgcm has set up etcd, a removed application host loses its permissions ' +
-        'in etcd. But its certificate stays valid, so the host can still read the state of the cluster.',
+        '`pgcm leave` on it instead. A removed application host loses its permissions ' +
+        'in etcd, unless you run your own etcd. Its certificate stays valid, so the host can still read the state of the cluster.',
     ],
     statuses: usual,
   },
   renew: {
     summary: 'renew the certificate of this host if necessary',
     about: [
-      'systemd runs this command every 5 minutes. It also updates the list of etcd endpoints in the pgcm configuration file.',
+      'systemd runs this command every 5 minutes. The command also updates the list of etcd endpoints in the pgcm configuration file.',
     ],
     statuses: usual,
   },
@@ -85,7 +85,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'publish the address of the primary, and serve the failover API',
     about: [
       'Runs on each Postgres node. With Patroni, it can run on any host. Gets the address of the primary from the ' +
-        'cluster manager and publishes it in etcd. If the node has no quorum, the published address stays as it is.',
+        'cluster manager and publishes it in etcd. While its node has no quorum, supervise does not change that address.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
         'With pacemaker-agent = "pgcm", supervise performs these actions when Pacemaker requests them. In both cases, supervise ' +
         'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
@@ -114,10 +114,10 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
         'second Ctrl-C kills the command immediately. Clients then continue after the pause-expiry timeout, or as soon as you run ' +
         '`pgcm cleanup`.',
-      'Clients wait in four phases, each limited by an option: pause-timeout for the end of open ' +
-        'transactions, twice pacemaker-timeout for the request to the cluster manager, promote-timeout for ' +
-        'the promotion, and resume-timeout for PgBouncer to connect to the new primary. pause-expiry ' +
-        'limits the whole wait.',
+      'The pause has four phases, each with its own timeout. First, open transactions finish (pause-timeout). ' +
+        'Next, the cluster manager accepts the move (twice the value of pacemaker-timeout). Then the standby is promoted ' +
+        '(promote-timeout). Finally, PgBouncer connects to it (resume-timeout). The option pause-expiry ' +
+        'limits the whole pause.',
     ],
     statuses: [
       ['0', 'success; with --dry-run: the failover would start'],
@@ -136,9 +136,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   cleanup: {
     summary: 'clean up after a failover command that died',
     about: [
-      'If pgcm has asked the cluster manager to move the primary, cancels that request. Then lets all clients continue on the server that ' +
+      'Withdraws any move that pgcm has requested from the cluster manager. Then lets all clients continue on the server that ' +
         'they use now, and deletes the pause request and the lock of a dead failover. If the cluster manager ' +
-        'might still move the primary, clients stay paused. Prints one line for each leftover it finds.',
+        'might still move the primary, clients stay paused. The command prints one line for each leftover it finds.',
       'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
         'lock expires after 10 s, and supervise cancels an abandoned move within a minute.',
       'You can run this command at any time, and repeat it. If a failover is still running, the command changes nothing ' +
@@ -157,7 +157,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'create a cluster in which pgcm runs PostgreSQL',
     about: [
       'Only with cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
-        'PostgreSQL. If the folder postgres-data-dir is empty, the command runs initdb there. If a ' +
+        'PostgreSQL. If the data directory (postgres-data-dir) is empty, the command runs initdb there. If a ' +
         'primary already runs there, the command takes over this primary without a restart. Then start ' +
         '`pgcm supervise` on this host. From then on, supervise runs PostgreSQL.',
       'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
@@ -181,7 +181,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: [...usual, interrupted],
   },
   adopt: {
-    summary: 'create a new record of who may be promoted, after the old record was lost',
+    summary: 'replace a lost entitlement record (the list of members that may be promoted)',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
         "or with pgcm's own resource agent. pgcm promotes no member if the entitlement record in etcd is missing, " +
@@ -207,7 +207,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   status: {
     summary: 'show the members, the current primary, every proxy and the last failovers',
     about: [
-      'Asks etcd and every Postgres node. Shows the role, replication state and timeline of each member, and the server ' +
+      'Queries etcd and every Postgres node. Shows the role, replication state and timeline of each member, and the server ' +
         'to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
         'shows the most recent failovers, and who holds the failover lock. ' +
         'The end of the output lists what is wrong and what could not be checked. The command changes nothing.',

@@ -20,7 +20,7 @@ function overview(): string {
     ['Commands:', ...topics.map((topic) => `  ${topic.padEnd(column)}${commandTexts[topic].summary}`)],
     wrap(
       '`pgcm COMMAND --help` explains a command, its options and its exit statuses. You can set an option as a flag ' +
-        '(--etcd-timeout), as an environment variable (PGCM_ETCD_TIMEOUT), or in the TOML file that --config-file names. ' +
+        '(--etcd-timeout), as an environment variable (PGCM_ETCD_TIMEOUT), or in a TOML file (--config-file). ' +
         'Flags override variables, and variables override the file.',
       WIDTH,
     ),
@@ -49,7 +49,7 @@ function optionsIntroduction(): readonly string[] {
     'Options:',
     ...indent(
       'A DURATION looks like 500ms, 3s or 1m30s. Options shown with "..." take several values, separated by commas. ' +
-        'You can also set an option as an environment variable or in the TOML file. For example, PGCM_ETCD_TIMEOUT and the ' +
+        'You can also set an option as an environment variable or in the TOML config file. For example, PGCM_ETCD_TIMEOUT and the ' +
         'TOML key etcd-timeout mean the same as --etcd-timeout.',
       2,
     ),

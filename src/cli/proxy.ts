@@ -54,7 +54,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
-    // When an etcd member fails, probe the primary at once: they might share a host that has just gone down.
+    // When an etcd member fails, probe the primary at once: both might run on a host that has just gone down.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
@@ -106,8 +106,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 };
 
 /**
- * The delay before the proxy chooses which etcd member to use. The choice is made again periodically, and after each
- * route change. The delay is needed because clients and etcd are busy right after a switchover.
+ * The proxy chooses an etcd member periodically, and after each route change. It waits this long before each choice,
+ * because clients and etcd are busy right after a switchover.
  */
 const CALM: Milliseconds = 5_000;
 const LOOK_AGAIN: Milliseconds = 10_000;

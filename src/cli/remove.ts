@@ -7,7 +7,7 @@ import { silent } from './setup.js';
 
 export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const { node: name } = config;
-  if (name === '') throw new PgcmError('usage', 'the name of the lost host is missing: pgcm remove NODE');
+  if (name === '') throw new PgcmError('usage', 'specify which host to remove: pgcm remove NODE');
   const etcd = await openEtcd(config, silent);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {

@@ -165,7 +165,7 @@ function report(error: unknown, stderr: Output): number {
   say(describeError(error));
   if (error instanceof Interrupted) return error.exitStatus;
   if (error instanceof PgcmError) return error.code === 'usage' ? 2 : 1;
-  // This error is a bug in pgcm. A bug report needs the stack trace.
+  // Any other error is a bug in pgcm, so print the stack trace for the bug report.
   if (error instanceof Error && error.stack !== undefined) stderr.write(`${error.stack}\n`);
   return 1;
 }

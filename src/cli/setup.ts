@@ -18,10 +18,7 @@ import { openEtcd } from './parts.js';
 /** @throws PgcmError with the code `usage` if pgcm is not running as root */
 export function requireRoot(command: string): void {
   if (getuid?.() === 0) return;
-  throw new PgcmError(
-    'usage',
-    `pgcm ${command} changes system services, so it needs root. Run: sudo pgcm ${command}`,
-  );
+  throw new PgcmError('usage', `pgcm ${command} needs root. Run the same command again with sudo`);
 }
 
 /**

@@ -18,7 +18,7 @@ export const run: Command<'show-uri'> = async ({ config, log, signal, stdout }) 
       throw new PgcmError('unavailable', `etcd has no address of the primary (key ${routes.key}): ${why}`);
     }
     if (topology === undefined) {
-      const next = 'run `pgcm status` to see whether `pgcm supervise` runs on the Postgres nodes';
+      const next = 'run `pgcm status` to see whether `pgcm supervise` is running';
       throw new PgcmError('unavailable', `etcd has no list of cluster members: ${next}`);
     }
     const fallback = config['replica-fallback'];

@@ -86,7 +86,7 @@ export function patroniUrl(): Kind<string> {
   });
 }
 
-/** @param value the URL as the administrator wrote it */
+/** Returns why `url` is invalid, or undefined if it is valid. Messages quote `value`, the text as the user wrote it. */
 function refusedUrl(url: string, value: string, whose: string, usualPort: number): string | undefined {
   // Leave the URL out of the message, because the text before the @ may contain a password.
   if (url.includes('@')) return `a URL must not contain a user: use ${whose}-user and ${whose}-password-file`;
@@ -157,7 +157,7 @@ export interface HttpPlace {
 /** The default ports differ, so that `pgcm supervise` and `pgcm proxy` can share a host and a configuration file. */
 const PORTS = { supervise: 8_632, proxy: 8_633 } as const satisfies Partial<Record<CommandName, number>>;
 
-/** @param value a valid `http-address`. @returns undefined if HTTP is off */
+/** Splits a valid value of the option `http-address` into host and port. Returns undefined for `off`. */
 export function httpPlace(value: string, command: keyof typeof PORTS): HttpPlace | undefined {
   if (value === 'off') return undefined;
   if (isIPv6(value)) return { host: value, port: PORTS[command] };

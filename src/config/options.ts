@@ -143,8 +143,8 @@ export const options = {
     default: false,
     commands: ['join', 'token'],
     explain:
-      'Joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm token: the new token ' +
-      'admits only application hosts.',
+      'With pgcm join: joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm ' +
+      'token: the new token admits only application hosts.',
   }),
   hosts: option({
     kind: integer(1, 1_000),
@@ -169,7 +169,7 @@ export const options = {
     commands: usingEtcd,
     explain:
       'A prefix for all keys in etcd, used exactly as written. With different prefixes, several clusters ' +
-      'can share one etcd. All commands of a cluster need the same value.',
+      'can share one etcd. Use the same value on all hosts of a cluster.',
   }),
   'etcd-endpoints': option({
     kind: list(etcdEndpoint(), { distinct: true }),
@@ -201,8 +201,8 @@ export const options = {
     explain:
       'After this time without traffic, pgcm sends a keepalive ping to etcd. If an etcd member stops ' +
       'answering, pgcm may be slow to notice a new primary and send clients there. The delay is at most ' +
-      'this time plus etcd-keep-alive-timeout. Do not use a shorter time than the option ' +
-      '--grpc-keepalive-min-time of etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
+      'this time plus etcd-keep-alive-timeout. Do not set this option lower than --grpc-keepalive-min-time ' +
+      'in etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
   }),
   'etcd-keep-alive-timeout': option({
     kind: duration(),
@@ -217,8 +217,8 @@ export const options = {
     default: '/master',
     commands: usingEtcd,
     explain:
-      'The key in etcd that holds the IP address of the primary. The lock that prevents concurrent ' +
-      'switchovers is stored below this key.',
+      'The key in etcd that holds the IP address of the primary. It is also the key prefix of the lock ' +
+      'that prevents concurrent switchovers.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
@@ -309,20 +309,20 @@ export const options = {
     default: 16 * 1_024 ** 2,
     commands: [...daemons, 'show-uri'],
     explain:
-      'A standby that lags by more than this is removed from the list of standbys that configuration ' +
-      'templates get in the variable Replicas. The lag is the WAL that the standby has not flushed yet. A ' +
-      'standby that was removed from the list returns when its lag is at most half of this limit. pgcm ' +
-      'publishes a lag below 1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health ' +
-      'checks that supervise serves for standbys also use this limit, but compare it with the replay lag. ' +
-      'A health check can set another limit with ?lag= in its URL.',
+      'The maximum lag of a standby that serves read-only clients. Configuration templates get these ' +
+      'standbys in the variable Replicas. The lag is the WAL that the standby has not flushed yet. A ' +
+      'standby that exceeds the limit is left out until its lag drops to half of the limit. pgcm publishes ' +
+      'a lag below 1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health checks that ' +
+      'supervise serves for standbys also use this limit, but compare it with the replay lag. A health ' +
+      'check can set another limit with ?lag= in its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
     default: 'none',
     commands: ['proxy', 'show-uri'],
     explain:
-      'What the template variable Replicas contains while no standby is healthy. none: nothing, so the ' +
-      'template decides what happens. primary: the primary.',
+      'What the template variable Replicas contains while no standby is healthy. With none, it is empty, ' +
+      'and the template decides what happens. With primary, it contains the primary.',
   }),
   'pgbouncer-timeout': option({
     kind: duration(),
@@ -458,7 +458,7 @@ export const options = {
     default: '',
     commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew'],
     explain:
-      'Only if pgcm runs PostgreSQL: the name of this member. With Pacemaker, this is the name of the node. ' +
+      'Only if pgcm runs PostgreSQL: the name of this member. With Pacemaker, use the Pacemaker node name. ' +
       'Defaults to the host name.',
   }),
   'member-address': option({
@@ -483,8 +483,9 @@ export const options = {
     default: 10_000,
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "native": a primary counts as lost if it accepts connections, but has ' +
-      'written nothing to its disk for this time. Until then, clients that try to commit hang.',
+      'Only with cluster-manager = "native": how long a test write on the primary may hang. After this ' +
+      'time, the primary counts as lost, even if it accepts connections. Until then, clients wait for ' +
+      'their commits.',
   }),
   'isolation-timeout': option({
     kind: duration(),
@@ -545,7 +546,7 @@ export const options = {
     commands: ['supervise'],
     explain:
       'How long a request to the REST API of Patroni may take. A member that takes longer counts as not ' +
-      'reachable. Clients stay on the primary that they use now until another member proves that it is the ' +
+      'reachable. Clients stay on the primary that they use now until another member is confirmed as the ' +
       'primary.',
   }),
   'pacemaker-resource': option({
@@ -672,9 +673,9 @@ export const options = {
     default: '',
     commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config'],
     explain:
-      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. In ' +
-      'other clusters, it defaults to the directory that PostgreSQL or the cluster manager reports. There, ' +
-      'pgcm uses it only to check pg_control before an old primary rejoins.',
+      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. ' +
+      'Otherwise, it defaults to the directory that PostgreSQL or the cluster manager reports, and ' +
+      'supervise uses it only to check pg_control before an old primary rejoins.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -692,7 +693,7 @@ export const options = {
       'the data directory.',
   }),
 
-  // Only for adopt and cluster-config
+  // Setting up and maintaining a cluster
   node: option({
     kind: text({ empty: 'allowed' }, 'NODE'),
     default: '',
@@ -748,7 +749,7 @@ export const options = {
     commands: native,
     explain:
       'More connection parameters for standbys, in the format of libpq. Example: sslmode=verify-full ' +
-      'passfile=/var/lib/postgresql/.pgpass. Write the password to the passfile.',
+      'passfile=/var/lib/postgresql/.pgpass. Put the password in the passfile, not in this option.',
   }),
   'standby-password': passwordOf('standby-user', ['create']),
   'standby-password-file': passwordFile('standby-password', ['create']),
@@ -782,8 +783,9 @@ export const options = {
     commands: ['cluster-config'],
     explain:
       'How long Pacemaker waits for the start action of the agent. This action ends after 20 s at the ' +
-      'latest, even if PostgreSQL is still copying data. Pacemaker does not promote a member while a start ' +
-      'action is running. If there is no primary, a slow start therefore keeps clients waiting.',
+      'latest, even if the member is still copying data from the primary. Pacemaker does not promote a ' +
+      'member while a start action is running. If there is no primary, a slow start therefore keeps ' +
+      'clients waiting.',
   }),
   'no-fencing': option({
     kind: boolean(),
@@ -817,10 +819,9 @@ export const options = {
     default: '',
     commands: ['proxy'],
     explain:
-      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy ' +
-      'only begins a login, and does not complete it. Then the proxy does not notice a primary that no ' +
-      'longer accepts writes. Also, if a failover command dies during a pause, clients wait until ' +
-      'pause-expiry.',
+      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy only ' +
+      'begins a login, and does not complete it. Then the proxy cannot tell whether the primary accepts ' +
+      'writes. As a result, if pgcm failover dies during a pause, clients wait until pause-expiry.',
   }),
   'probe-database': option({
     kind: text({ empty: 'refused' }),
@@ -842,9 +843,9 @@ export const options = {
     commands: ['proxy'],
     explain:
       'How often the proxy checks whether clients can use the primary. With probe-user, the check is a ' +
-      'transaction that writes nothing. Without probe-user, the proxy only begins a login. If the host of ' +
-      'the primary stops answering, the next check fails, and the proxy holds the clients. If the ' +
-      'proxy sees a sign of trouble between two checks, it checks immediately.',
+      'transaction that writes nothing. Without probe-user, the proxy starts a login, but does not ' +
+      'complete it. If the host of the primary stops answering, the next check fails, and the proxy holds ' +
+      'the clients. If the proxy sees a sign of trouble between two checks, it checks immediately.',
   }),
   'probe-keep-connection': option({
     kind: boolean(),
@@ -860,11 +861,11 @@ export const options = {
     default: 'auto',
     commands: ['proxy'],
     explain:
-      'How long clients wait, instead of getting errors, when the primary is lost. Clients continue ' +
-      'earlier if a new primary is published, or if the old primary accepts writes again. After ' +
-      'hold-timeout, clients get the errors of PgBouncer. 0: clients never wait. auto: the time that the ' +
-      "cluster manager needs to replace a lost primary. With Patroni, this time is Patroni's setting ttl " +
-      'plus 15s. If pgcm does not know how long the cluster manager needs, auto means 30s.',
+      'How long clients wait, instead of getting errors, when the primary is lost. The wait ends as soon ' +
+      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, clients ' +
+      'get the errors of PgBouncer. 0: clients never wait. auto: the time that the cluster manager needs ' +
+      "to replace a lost primary. With Patroni, this time is Patroni's setting ttl plus 15s. If pgcm does " +
+      'not know how long the cluster manager needs, auto means 30s.',
   }),
   'destroy-sockets': option({
     kind: boolean(),
@@ -911,7 +912,7 @@ export const options = {
     commands: ['failover'],
     explain:
       'How long PgBouncer may wait for open transactions to end. New statements wait meanwhile, so one ' +
-      'long transaction can make all other clients wait this long. After this time the failover gives ' +
+      'long transaction can make all other clients wait this long. After this time, pgcm failover gives ' +
       'up, and clients continue on the old primary.',
   }),
   'pause-expiry': option({
@@ -947,10 +948,10 @@ export const options = {
     default: 60_000,
     commands: ['failover'],
     explain:
-      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This option ' +
-      'limits the time for both checkpoints together. During this time, clients are not paused. When this ' +
-      'time is over, the failover continues, even if a checkpoint is not complete. In that case, the pause ' +
-      'may last longer.',
+      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This ' +
+      'option limits the time for both checkpoints together. During this time, clients are not paused. ' +
+      'When this time is over, the switchover continues, even if a checkpoint is not complete. In that ' +
+      'case, the pause may last longer.',
   }),
   'no-checkpoint': option({
     kind: boolean(),
@@ -973,8 +974,8 @@ export const options = {
     default: false,
     commands: ['failover'],
     explain:
-      'Skips restarting the old primary as a standby. With Pacemaker, the old primary stays down until an ' +
-      'administrator starts it.',
+      'Skips restarting the old primary as a standby. With ocf:heartbeat:pgsql, the old primary stays ' +
+      'down until an administrator starts it.',
   }),
   to: option({
     kind: text({ empty: 'allowed' }, 'NODE'),
@@ -1038,9 +1039,9 @@ export const options = {
     default: 'primary',
     commands: ['show-uri'],
     explain:
-      'Whether the URI connects to the primary or to a standby (replica). A replica URI fails while no ' +
-      'standby answers. With replica-fallback = "primary", it falls back to the primary instead. libpq ' +
-      'finds the right member through target_session_attrs, which is part of the URI.',
+      'Whether the URI connects to the primary or to a standby (replica). If no standby answers, ' +
+      'connections with a replica URI fail. With replica-fallback = "primary", they go to the primary ' +
+      'instead. libpq finds the right member through target_session_attrs, which is part of the URI.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),
@@ -1073,8 +1074,9 @@ export const options = {
     default: 20_000,
     commands: ['failover', 'cleanup'],
     explain:
-      'How long the cluster manager may take to accept a command. The time to carry out the command does ' +
-      'not count. During a switchover, clients stay paused while pgcm waits for the answer.',
+      'How long the cluster manager (of any kind, despite the option name) may take to accept a command. ' +
+      'The time to carry out the command does not count. During a switchover, clients stay paused while ' +
+      'pgcm waits for the answer.',
   }),
 
   // This must be the last option. In a TOML file, all keys after an [[output]] header belong to that block.

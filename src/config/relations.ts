@@ -16,7 +16,7 @@ interface Relation {
   check(config: Config): string | undefined;
 }
 
-/** If the first option is set, at least one of the other options must be set, too. */
+/** Builds a check: if the option `given` is set, at least one of `others` must be set, too. */
 const needs = (given: OptionName, ...others: readonly OptionName[]): Relation => ({
   between: [given, ...others],
   check: (config) =>

@@ -80,8 +80,8 @@ export function fromEnvironment(env: Environment): Source {
   )) {
     const meant = nearOption(unknown);
     // Other programs set PGCM_ variables, too. For example, container platforms set PGCM_PORT for a service called
-    // pgcm. So an unknown variable only causes a warning. But a variable that resembles the name of an option is
-    // probably a typo, and causes an error. Otherwise pgcm would start without a setting that the administrator wanted.
+    // pgcm. So most unknown variables only cause a warning. But a name that resembles an option is probably a typo.
+    // That is an error, so that pgcm does not start without a setting that the administrator wanted.
     if (meant === undefined)
       warnings.push(`${unknown}: pgcm has no such option; this variable has no effect`);
     else problems.push(`${unknown}: pgcm has no such option${didYouMean(variableName(meant))}`);
@@ -89,7 +89,7 @@ export function fromEnvironment(env: Environment): Source {
   return { candidates, problems, warnings };
 }
 
-/** A TOML file may contain the options of all commands. */
+/** Reads the options from a TOML file. The file may contain options for any command. */
 export function fromFile(file: TomlFile): Source {
   const candidates: Candidate[] = [];
   const problems: string[] = [];

@@ -1,9 +1,9 @@
 import type { Milliseconds } from './time.js';
 
 /**
- * The value of server_login_retry (in seconds) while clients are paused. After a failed login, PgBouncer waits this
- * long (15 s by default) before it reconnects, even if the server is already back. PgBouncer's logins to PostgreSQL can
- * fail during a switchover, so the delay must be short.
+ * The value of server_login_retry (in seconds) while clients are paused. PgBouncer's logins to PostgreSQL can fail
+ * during a switchover. With the default value, PgBouncer would then wait 15 s before it retries, even if the server is
+ * already back.
  */
 export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
 

@@ -10,7 +10,7 @@ import type { Milliseconds } from './time.js';
 export interface Entitlement {
   /** The system identifier of PostgreSQL, as decimal text. */
   readonly system: string;
-  /** Increases with every write, so that two records are never equal. */
+  /** Increases with every write, so that no two versions of the record are equal. */
   readonly counter: number;
   /** The last member that completed a promotion, and its timeline. */
   readonly primary: string;
@@ -40,7 +40,7 @@ export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
  * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in the folder set by the
- * option `agent-state-dir`. In the data directory, pg_basebackup or pg_rewind would overwrite them.
+ * option `agent-state-dir`. They must stay outside the data directory, which pg_basebackup and pg_rewind overwrite.
  */
 export interface SeenRecord {
   readonly system: string;
@@ -50,8 +50,8 @@ export interface SeenRecord {
 }
 
 /**
- * Returns why a record cannot be trusted, or undefined if it can. The record may belong to another cluster. It may also
- * be older than one that this node has seen, for example after etcd was restored from a backup.
+ * Returns why a record cannot be trusted, or undefined if it can. A record is not trusted if it belongs to another
+ * cluster, or if this node has already seen a newer one (for example, because etcd was restored from a backup).
  */
 export function whyOlder(
   { system, counter, highest }: Entitlement,
@@ -118,7 +118,7 @@ export interface EntitlementStore {
 }
 
 /**
- * Returns the next version of the record, with the same primary and this list of entitled members. Clears `claim`.
+ * Returns the next version of the record, in which `entitled` replaces the list of entitled members. Clears `claim`.
  */
 export function entitling(record: Entitlement, entitled: ReadonlyMap<string, bigint>): Entitlement {
   return { ...record, counter: record.counter + 1, claim: undefined, entitled };

@@ -1,7 +1,7 @@
 import { oneLine } from './one-line.js';
 
 /**
- * The codes of PgcmError. Programs use the code of an error to decide what to do. The message is for the administrator:
+ * The codes of PgcmError. Callers check the error code to decide what to do. The message is for the administrator:
  * it says what was attempted, on which host, what the result was, and what to do next.
  */
 export type ErrorCode =
@@ -24,7 +24,7 @@ export type ErrorCode =
   | 'port-in-use'
   | 'unauthenticated' // the caller has no valid token or certificate
   | 'forbidden' // the caller is not allowed to do this
-  | 'unsupported' // the other program is too old to support this feature
+  | 'unsupported' // the server does not support this request, for example because its version is too old
   | 'internal';
 
 export interface ErrorOptions {

@@ -16,12 +16,15 @@ export type LocalRole =
       readonly position: bigint;
       /** Whether this PostgreSQL is a standby that receives WAL. */
       readonly receives: boolean;
-      /** How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. */
+      /**
+       * How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. The value
+       * includes the network latency.
+       */
       readonly clockAhead: Milliseconds;
     }
   /** PostgreSQL rejects connections because it is starting up, recovering or shutting down. */
   | { readonly kind: 'starting' }
-  /** PostgreSQL does not answer, or returns any other error. */
+  /** PostgreSQL does not answer, or returns an error that `starting` does not cover. */
   | { readonly kind: 'silent'; readonly error: unknown };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */

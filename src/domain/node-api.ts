@@ -31,7 +31,7 @@ export interface Probe {
 export interface PauseOrder {
   /** How long to wait for open transactions. */
   readonly timeout: Milliseconds;
-  /** After this time, the pause ends automatically. With `never`, only the node's own limit on pauses applies. */
+  /** After this time, the pause ends automatically. With `never`, only the node's own time limit for pauses applies. */
   readonly expiry: Milliseconds | 'never';
 }
 
@@ -68,8 +68,8 @@ export interface NodeService {
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
-   * Lets the clients continue. If `target` is given, first waits until PgBouncer points to that address. Fails with
-   * `refused` if this takes longer than `timeout`.
+   * Ends the pause, so that the clients of PgBouncer continue. If `target` is given, first waits until PgBouncer points
+   * to that address. Fails with `refused` if this takes longer than `timeout`.
    */
   resume(
     target: Address | undefined,
@@ -96,14 +96,14 @@ export interface NodeService {
   /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**
-   * Returns this API for a member on another host. This method is absent if `pgcm supervise` handles requests only for
-   * its own host.
+   * Returns a NodeService that acts on `member`, which runs on another host. This method is absent if `pgcm supervise`
+   * handles requests only for its own host.
    */
   on?(member: string): Partial<NodeService>;
 }
 
 /**
- * The failover API of a node, as its clients use it. A call ends when its signal is aborted, or after `timeout`. If the
+ * A client for the failover API of one node. A call is cancelled when its signal is aborted, or after `timeout`. If the
  * node runs pgsql-cluster-manager (the predecessor of pgcm), all calls that exist only in pgcm fail with `unsupported`.
  */
 export interface NodeApi {
@@ -146,7 +146,8 @@ export interface NodeApi {
   /** Takes at most `order.timeout`, and a little more for the answer. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**
-   * Returns a client whose calls this node handles on behalf of a member on another host. See NodeInspection.members.
+   * Returns a client for `member`, which runs on another host. The calls still go to this node, which acts on that
+   * member's behalf. See NodeInspection.members.
    */
   on?(member: string): NodeApi;
   close(): void;

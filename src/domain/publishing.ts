@@ -1,13 +1,12 @@
 import type { PublishedTopology } from './switchover.js';
 
 /**
- * The topology (the state of all members) that is published in etcd must never be replaced by an older topology, for
- * example by a delayed write from a stalled process. Returns why `next` must not replace `published`, or undefined if
- * it may.
+ * Checks whether `next` may replace the topology (the state of all members) that is published in etcd. Returns
+ * undefined if it may, and otherwise the reason. This keeps a stalled process from overwriting a newer topology.
  *
- * System identifiers begin with the time of initdb, so a larger system identifier belongs to a newer cluster. A
- * timeline has only one primary. So `next` is also refused if the two topologies show different running primaries on
- * the same timeline.
+ * System identifiers begin with the time of initdb, so a larger one belongs to a newer cluster. Within one cluster, the
+ * higher timeline is newer. A timeline has only one primary, so `next` is refused if it shows a different running
+ * primary on the same timeline.
  */
 export function refusalToPublish(
   next: PublishedTopology,

@@ -44,9 +44,9 @@ export interface Walsender {
 
 /**
  * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby got
- * further on the old timeline than this primary did. Until pg_rewind has repaired the standby, it keeps reconnecting,
- * for a few milliseconds each time. PostgreSQL trusts the reports of such a standby, and would acknowledge commits that
- * the standby does not have.
+ * further on the old timeline than this primary did. The standby keeps reconnecting until pg_rewind repairs it. Each
+ * connection lasts a few milliseconds. PostgreSQL trusts the reports of such a standby, and would acknowledge commits
+ * that the standby does not have.
  */
 export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
   // On a new connection, this primary first resends WAL that the standby already has. During this time, even a healthy
@@ -66,8 +66,8 @@ export interface ReplicationLook {
 
 /**
  * A session in the local PostgreSQL. While PostgreSQL runs, pgcm changes synchronous_standby_names only in a session
- * that holds an advisory lock (see `lock`). Close the session after every error. The methods can fail with the codes
- * `unavailable`, `timed-out`, `aborted`, `refused`.
+ * that holds an advisory lock (see `lock`). The caller must close the session after any error. The methods can fail
+ * with the codes `unavailable`, `timed-out`, `aborted`, `refused`.
  */
 export interface ReplicationSession {
   readonly identity: PrimaryIdentity;
@@ -122,8 +122,8 @@ export interface ReplicationControl {
   keepReady(): void;
   connect(signal: AbortSignal): Promise<ReplicationSession>;
   /**
-   * Like `ReplicationSession.look`, but on a new connection. After the postmaster has died, an existing session no
-   * longer sees any walsenders.
+   * Like `ReplicationSession.look`, but on a new connection. An existing session can be misleading: if the postmaster
+   * has died, it may still answer, but shows no walsenders.
    */
   lookAnew(signal: AbortSignal): Promise<ReplicationLook>;
   testRow(signal: AbortSignal): Promise<TestRow>;

@@ -5,7 +5,7 @@ export interface Upstream extends Located {
   readonly port: number;
 }
 
-/** What a standby says about its data. */
+/** The system identifier, timeline and WAL position that a standby reports. */
 export interface StandbyData {
   readonly system: string;
   readonly timeline: number;
@@ -18,12 +18,12 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. The method `start` refuses to use this
- *   data. `isIntact` is true if `rewind` was refused before it changed anything. In that case, the data may hold
- *   changes that no other member has.
+ *   data. `isIntact` is true if `rewind` was refused before it changed anything. Such data might still hold changes
+ *   that no other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
- *   method `start`, which always starts a standby with a barrier. The barrier is a value of synchronous_standby_names
+ *   method `start`, which always starts it as a standby and sets the "barrier": a value of synchronous_standby_names
  *   that no standby matches. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
  */
 export type ServerState =
@@ -80,7 +80,7 @@ export interface Server {
    */
   create(signal: AbortSignal): Promise<string>;
 
-  /** Creates the roles that pgcm needs, if this running primary does not have them. */
+  /** Creates any missing database roles that pgcm needs. PostgreSQL must be running as the primary. */
   prepare(signal: AbortSignal): Promise<void>;
 
   /**
@@ -117,8 +117,8 @@ export interface Server {
   keepReady(): void;
 
   /**
-   * Promotes this running standby. The new primary uses exactly the given timeline ID. Its commits wait until the
-   * barrier is removed (see `ServerState`). Returns when the new primary has flushed WAL and accepts a new connection.
+   * Promotes this running standby. The new primary uses exactly the given timeline ID. Commits wait until the barrier
+   * is removed (see `ServerState`). Returns when the new primary has flushed WAL and accepts a new connection.
    * @returns how far the new primary has flushed WAL
    */
   promote(timeline: number, signal: AbortSignal): Promise<bigint>;
@@ -131,9 +131,9 @@ export interface Server {
   stop(mode: 'fast' | 'immediate', signal: AbortSignal): Promise<void>;
 
   /**
-   * Makes sure that there is a replication slot for each of these members, so that PostgreSQL keeps the WAL that they
-   * still need. On a standby, advances each slot to the position of the slot with the same name on `primary`. Drops the
-   * slots of members that no longer exist.
+   * Makes sure that there is a replication slot for every other member in `members`, so that PostgreSQL keeps the WAL
+   * that they still need. On a standby, advances each slot to the position of the slot with the same name on `primary`.
+   * Drops the slots of members that are no longer listed.
    * @param primary undefined if this member is the primary
    */
   keepSlots(members: readonly string[], primary: Upstream | undefined, signal: AbortSignal): Promise<void>;

@@ -9,8 +9,8 @@ import type {
 } from './switchover.js';
 
 /**
- * The result of reading the route: the etcd key that holds the address of the primary. If the address is invalid, the
- * read returns `kind: 'bad'` instead of throwing.
+ * The result of reading the route (the address of the primary) from etcd. If the address is invalid, the read returns
+ * `kind: 'bad'` instead of throwing.
  */
 export type RouteReading = (
   | { readonly kind: 'route'; readonly route: Route }
@@ -33,7 +33,7 @@ export interface RouteStore {
   /** The name of the etcd key, for use in messages. */
   readonly key: string;
 
-  /** A linearizable read. @throws PgcmError `unavailable`, `timed-out`, `aborted` */
+  /** Reads the current route (linearizable). @throws PgcmError with the code `unavailable`, `timed-out` or `aborted` */
   read(signal: AbortSignal): Promise<RouteReading>;
 
   /**
@@ -91,8 +91,8 @@ export interface HeldLock {
   /** The etcd revision at which the lock's key was created. A later holder has a larger revision. */
   readonly revision: Revision;
   /**
-   * Aborted with a `lock-lost` error when the lock is lost, and before another process can acquire it. Read this
-   * property again before each action that needs the lock: each read checks whether the lease has run out.
+   * If the lock is lost, this signal is aborted with a `lock-lost` error before another process can acquire the lock.
+   * Read this property again before each action that needs the lock: each read checks whether the lease has run out.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
@@ -152,7 +152,7 @@ export interface PauseRequests {
 export interface ProxyRegistry {
   /** A linearizable read. */
   list(signal: AbortSignal): Promise<ProxyListing>;
-  /** Like RouteStore.follow. Each report contains all proxies. */
+  /** Reports the full list of proxies immediately and after every change, like RouteStore.follow. */
   follow(onListing: (listing: ProxyListing) => void, signal: AbortSignal): Promise<void>;
   /** All proxies that have ever registered, except the proxies that were removed with `forget`. */
   seen(signal: AbortSignal): Promise<readonly SeenProxy[]>;
@@ -218,7 +218,7 @@ export type TopologyOutcome =
   /** etcd already holds a newer topology. Nothing was written. */
   | { readonly kind: 'refused'; readonly why: string };
 
-/** The switchover reports that were added to the history since the last call. */
+/** The new switchover reports that `HistoryFeed.since()` returns. */
 export interface HistoryNews {
   /** Oldest first. */
   readonly reports: readonly SwitchoverReport[];

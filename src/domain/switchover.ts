@@ -10,7 +10,7 @@ import type { Milliseconds } from './time.js';
 /**
  * A switchover uses this request to pause and resume the clients of every proxy. `phase` tells the proxies what to do:
  *
- *     pause    make clients wait, and confirm that they wait
+ *     pause    pause the clients, and report when they are paused
  *     release  let clients continue once PgBouncer uses the route to the new primary (see the field `release`)
  *     abort    let clients continue without waiting for a new route
  */
@@ -40,7 +40,7 @@ export type ProxyPause =
   /** The pause failed, so the clients of this proxy continue. */
   | { readonly kind: 'failed'; readonly request: string; readonly error: string };
 
-/** Whether clients wait because the primary is lost. HoldState in hold.ts explains the kinds. */
+/** Whether clients wait because the primary is lost. `over` means that `hold-timeout` has expired. */
 export type ProxyHold = { readonly kind: 'none' } | { readonly kind: 'held' | 'over'; readonly why: string };
 
 /** The state that a proxy publishes. */
@@ -58,7 +58,7 @@ export interface ProxyState {
   readonly pause: ProxyPause;
   readonly hold: ProxyHold;
   readonly clientsWaiting: number;
-  /** The longest wait of a client during the last pause. */
+  /** The longest time that a client waited during the last completed pause. */
   readonly longestWait: Milliseconds;
   readonly bouncers: readonly BouncerInspection[];
   /** The current error, or an empty string if there is none. */
@@ -120,7 +120,7 @@ export interface SwitchoverReport {
   readonly startedAt: string;
   readonly elapsed: Milliseconds;
   readonly outcome: string;
-  /** The exit status. */
+  /** The exit status of `pgcm failover`. */
   readonly status: number;
   /** The result, and the state of the cluster afterwards. */
   readonly message: string;
@@ -152,7 +152,7 @@ export interface PublishedMember {
   readonly address: string;
   readonly role: 'primary' | 'standby' | 'stopped' | 'unknown';
   readonly syncState: 'sync' | 'potential' | 'async' | 'unknown';
-  /** The replication lag in bytes, if known. It is rounded so that it rarely changes. */
+  /** The replication lag in bytes, if known. It is rounded, so that the record in etcd rarely changes. */
   readonly lag: number | undefined;
   readonly up: boolean;
 }
@@ -170,12 +170,12 @@ export interface SwitchoverPlan {
   /** All other findings. */
   readonly findings: readonly Finding[];
   /**
-   * How long clients would wait, judging by earlier switchovers. Undefined if no earlier report has this figure.
+   * How long clients would be paused, judging by earlier switchovers. Undefined if none of them can serve as a sample.
    */
   readonly expected: ExpectedPause | undefined;
 }
 
-/** How long clients waited in the last switchovers. */
+/** How long clients were paused in recent switchovers. */
 export interface ExpectedPause {
   readonly median: Milliseconds;
   readonly longest: Milliseconds;

@@ -9,7 +9,10 @@ import { packageFile } from '../util/package-root.js';
 
 let loaded: grpc.ServiceDefinition | undefined;
 
-/** The API, as defined in proto/failover.proto. Loading takes 30 ms, so the result is cached. */
+/**
+ * Returns the gRPC definition of the failover API, from proto/failover.proto. Loading takes 30 ms, so the result is
+ * cached.
+ */
 export function failoverService(): grpc.ServiceDefinition {
   return (loaded ??= load());
 }

@@ -25,9 +25,9 @@ export interface Decision {
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * After a local promotion, pgcm saves time by publishing the route without waiting for a new view. It does so only if
- * the existing view is at most this old, and shows that no other member can be the primary.
- * docs/decisions/0008-early-publishing.md explains why this is safe.
+ * After a local promotion, pgcm reuses the last view if it is at most this old. If that view shows that no other member
+ * can be the primary, pgcm publishes the route at once. docs/decisions/0008-early-publishing.md explains why this is
+ * safe.
  */
 const RECENT: Milliseconds = 500;
 
@@ -52,8 +52,8 @@ export interface WatchedRecord {
    */
   readonly claimedByUs: boolean;
   /**
-   * Whether the record names this node as the primary, with the current timeline of the local PostgreSQL. False while a
-   * member is being promoted.
+   * Whether the record names this node as the primary, and its timeline matches that of the local PostgreSQL. False
+   * while a member is being promoted.
    */
   readonly confirmsUs: boolean;
 }
@@ -84,8 +84,8 @@ export class OwnPromotion {
   }
 
   /**
-   * Whether etcd has an entitlement record. If so, that record will show the promotion, so pgcm does not have to poll
-   * PostgreSQL and the cluster manager. Polling would slow the promotion down.
+   * Whether etcd has an entitlement record. If it does, pgcm learns of a promotion from the record. It then need not
+   * poll PostgreSQL and the cluster manager, which would slow the promotion down.
    */
   get hasRecord(): boolean {
     return this.#record.exists;
@@ -117,10 +117,9 @@ export class OwnPromotion {
  * Decides what should be published, according to one view of the cluster. The published route stays if there is no
  * quorum, no primary, or more than one primary. For clients, it is better to wait than to be sent to the wrong server.
  *
- * After a local promotion, pgcm is allowed to publish this node's address before the cluster manager shows the
- * promotion. There are two conditions:
- * this node has quorum, and no other member can be a primary. So every other member must be a standby, stopped, or
- * offline and clean. Offline and clean means that the node was shut down or fenced.
+ * There is one exception. After a local promotion, pgcm can publish this node's address while the view still shows no
+ * primary. This requires quorum, and every other member must be a standby, stopped, or safely offline (shut down or
+ * fenced).
  *
  * @param role `promotedHere` is true if `pgcm supervise` saw the local promotion and the view is recent enough
  */

@@ -53,7 +53,7 @@ const FACTS_DELAY: Milliseconds = 1_000;
 const FACTS_RETRY: Backoff = { min: 1_000, max: 10_000 };
 
 /**
- * Watches PostgreSQL on this node. The monitor notices a promotion before the cluster manager shows the new primary.
+ * Watches PostgreSQL on this node. The monitor notices a promotion before the cluster manager reports the new primary.
  * An external cluster manager is slower, because it waits until its promotion script has finished.
  */
 export class PostgresMonitor implements Service {
@@ -97,7 +97,7 @@ export class PostgresMonitor implements Service {
     return this.#answeredAt;
   }
 
-  /** When this process saw PostgreSQL change from a standby to a primary that accepts writes. */
+  /** The time at which this process saw PostgreSQL change from a standby to a primary that accepts writes. */
   get promotedSince(): Milliseconds | undefined {
     return this.#promotedSince;
   }
@@ -135,7 +135,7 @@ export class PostgresMonitor implements Service {
     );
   }
 
-  /** Called when the cluster manager shows the promotion. Clears `promotedSince`, which is no longer needed. */
+  /** Called when the cluster manager reports the promotion. Clears `promotedSince`, which is no longer needed. */
   settle(): void {
     this.#promotedSince = undefined;
     if (this.#inRecovery === false) this.#standbyTimeline = undefined;
@@ -149,7 +149,7 @@ export class PostgresMonitor implements Service {
     this.#expectingUntil = monotonic() + EXPECTING.span;
   }
 
-  /** Triggers an immediate check of PostgreSQL. Called when it may have stopped or been promoted. */
+  /** Triggers an immediate check. Called when PostgreSQL may have stopped or been promoted. */
   now(): void {
     this.#checkNow.now();
   }
@@ -182,7 +182,7 @@ export class PostgresMonitor implements Service {
       this.#options.onTurn?.();
       // Back off if the check was slow, so that fast polling does not delay the promotion itself.
       const often = Math.min(INTERVAL, Math.max(EXPECTING.interval, 2 * took));
-      // A failed check closes the connection, which would trigger another check at once. Skip that extra check.
+      // A failed check closes the connection, and a closed connection triggers `now()`. Discard that wake-up.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       await this.#checkNow.wait(monotonic() < this.#expectingUntil ? often : INTERVAL, signal);
     }

@@ -28,7 +28,7 @@ export function socketPath({ socketDir, port }: ConsoleOptions): string {
   return `${socketDir}/.s.PGSQL.${port}`;
 }
 
-/** A connection to the admin console. Callers send one command at a time. */
+/** A connection to PgBouncer's admin console. Callers send one command at a time. */
 export class ConsoleConnection {
   readonly #options: ConsoleOptions;
   readonly #client: Client;
@@ -44,7 +44,7 @@ export class ConsoleConnection {
 
   /**
    * @param what the command that the caller is about to send. Used only in error messages.
-   * @throws PgcmError `unavailable`, `refused`, `timed-out`, `aborted`
+   * @throws PgcmError with the code `unavailable`, `refused`, `timed-out` or `aborted`
    */
   static async open(options: ConsoleOptions, what: string, signal: AbortSignal): Promise<ConsoleConnection> {
     const where = `PgBouncer at ${socketPath(options)}: ${what}`;
@@ -94,7 +94,7 @@ export class ConsoleConnection {
     }
   }
 
-  /** An idle connection does not keep the Node.js process alive. */
+  /** Marks the connection as idle or in use. An idle connection does not keep the Node.js process alive. */
   set idle(idle: boolean) {
     if (idle) this.#socket.unref();
     else this.#socket.ref();
@@ -183,7 +183,7 @@ export class ConsoleClient {
 
   /**
    * Sends a command with pgbouncer-timeout as the limit.
-   * @throws PgcmError `unavailable`, `refused`, `timed-out`, `aborted`
+   * @throws PgcmError with the code `unavailable`, `refused`, `timed-out` or `aborted`
    */
   ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
@@ -193,7 +193,7 @@ export class ConsoleClient {
   }
 
   /**
-   * Sends a command without a time limit. Only the login has a time limit.
+   * Sends a command, and waits indefinitely for the answer. Only the login has a time limit.
    * @param onSent called right before the command is sent: from then on, PgBouncer may have received the command
    */
   async askPatiently(command: string, signal: AbortSignal, onSent: () => void): Promise<readonly Row[]> {

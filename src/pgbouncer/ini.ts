@@ -1,8 +1,8 @@
 import type { Leads } from '../domain/bouncer-config.js';
 
 /**
- * Finds the databases in a pgbouncer.ini whose `host=` contains this address. Does not follow %include lines. For the
- * format see https://www.pgbouncer.org/config.html, "Section [databases]".
+ * Finds the databases in a pgbouncer.ini that list `address` in their `host=` setting. Does not follow %include lines.
+ * For the format see https://www.pgbouncer.org/config.html, "Section [databases]".
  */
 export function leadsTo(ini: string, address: string): Leads {
   const databases = new Map<string, string>();

@@ -21,8 +21,8 @@ export interface PauseRequestHandlerOptions {
   readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status'>;
   readonly verified: Latest<VerifiedRoute | undefined>;
   /**
-   * If `pgcm failover` dies during a switchover, the probe finds out whether the primary accepts writes. If so, the
-   * paused clients continue. Without a probe, these clients wait until the pause has expired.
+   * Checks whether the primary accepts writes. If `pgcm failover` dies during a switchover, the paused clients continue
+   * as soon as this check succeeds. Without a probe, they wait until the pause expires.
    */
   readonly probe: RouteProbe | undefined;
   readonly log: Log;
@@ -34,8 +34,8 @@ const PROBE_INTERVAL: Milliseconds = 250;
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * The abort reason for a changed request. It is created in advance, because constructing an Error is slow and would
- * make paused clients wait longer.
+ * The error that aborts the handling of a pause request when that request changes in etcd. It is created in advance,
+ * because constructing an Error is slow and would make paused clients wait longer.
  */
 const CHANGED = new PgcmError('aborted', 'the pause request has changed');
 
@@ -139,7 +139,7 @@ export class PauseRequestHandler implements Service {
     if (phase === 'pause') await this.#hold(request, signal);
     if (phase === 'release') await this.#release(request, signal);
     if (phase === 'abort') await this.#letGo(id, signal);
-    // End the pauses of earlier switchovers. But if the pause of this switchover failed, keep the earlier pauses.
+    // End any pauses left over from earlier switchovers, unless pausing for this switchover has failed.
     if (phase === 'pause' && !this.#isHeld(id)) return;
     for (const other of this.#heldIds()) if (other !== id) await this.#letGo(other, signal);
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
@@ -257,7 +257,7 @@ export class PauseRequestHandler implements Service {
     }
   }
 
-  /** Ends the pause of one switchover. Retries until this succeeds, or until a newer request arrives. */
+  /** Ends the pause of one switchover. Retries until this succeeds, or until the request in etcd changes. */
   async #letGo(id: string, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;

@@ -24,7 +24,8 @@ const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
  * Answers the health checks of a load balancer in front of this host's PgBouncers. The checks still pass while clients
- * are paused. The other proxies are then paused too, so sending new clients to them would not help.
+ * are paused. A switchover or a lost primary affects every proxy, so sending new clients to another host would not
+ * help.
  */
 export class ProxyAnswers {
   readonly #known: ProxyKnowledge;

@@ -19,7 +19,7 @@ export const appHost = (name: string): string => `pgcm-app-${name}`;
 /** The host that a certificate is issued to. */
 export interface Subject {
   readonly commonName: string;
-  /** The names and IP addresses of a database host. Empty for a host that only connects to others. */
+  /** The names and IP addresses of a database host. The list is empty if the host needs only a client certificate. */
   readonly addresses: readonly string[];
 }
 

@@ -10,7 +10,7 @@ const password = z.string().regex(/^[0-9a-f]{48}$/);
 export const clusterSecrets = z.object({
   /** The major version of PostgreSQL. */
   postgres: z.string().regex(/^\d+$/),
-  /** Where PostgreSQL keeps its files on every database host. */
+  /** PostgreSQL's paths and port. They are the same on every database host. */
   place: z.object({
     dataDirectory: z.string().startsWith('/'),
     /** The path of postgresql.conf, or an empty string if the file is in the data directory. */

@@ -10,7 +10,7 @@ const HEADER = `# Written by pgcm. You can change and add options: \`pgcm show-c
 # \`systemctl restart pgcm-supervise pgcm-proxy\`. Clients do not notice this restart.
 `;
 
-/** How pgcm reaches the etcd that it has created. */
+/** The options for connecting to an etcd cluster that `pgcm init` created. */
 export const etcdAccess = (endpoints: readonly string[]): Settings => ({
   'etcd-endpoints': endpoints,
   'etcd-tls-ca': places.ca,
@@ -117,8 +117,7 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
     // Requests through etcd's HTTP gateway would use etcd's own certificate, and so get full access.
     ENABLE_GRPC_GATEWAY: 'false',
-    // With this heartbeat interval, this election timeout and a local network, etcd needs less than a second to replace
-    // a lost leader.
+    // On a local network, the next two settings let etcd replace a lost leader in less than a second.
     HEARTBEAT_INTERVAL: '50',
     ELECTION_TIMEOUT: '500',
     AUTO_COMPACTION_RETENTION: '1h',

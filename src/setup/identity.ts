@@ -41,7 +41,7 @@ function databaseSubject({ name, address }: Host): Subject {
 /**
  * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
  * key of the certificate authority. An existing certificate is kept until it is due for renewal.
- * @returns whether there is a new certificate
+ * @returns whether a new certificate was issued
  */
 export async function signOwnCertificate(
   system: System,

@@ -20,8 +20,8 @@ export interface Identity {
 }
 
 /**
- * Asks a database host for its CA certificate, and checks it against the fingerprint in the join token. The token also
- * contains a secret. This check ensures that the secret is never sent to a server outside the cluster.
+ * Asks a database host for its CA certificate, and checks it against the fingerprint in the join token. This ensures
+ * that the secret part of the token is never sent to a server outside the cluster.
  * @throws PgcmError with the code `unavailable` (no connection), or `refused` (the host belongs to another cluster)
  */
 export async function findAuthority(host: string, token: Token, signal: AbortSignal): Promise<string> {
@@ -56,8 +56,8 @@ function peerChain(host: string, signal: AbortSignal): Promise<readonly string[]
 }
 
 /**
- * Sends a request to the join service of a database host. @throws PgcmError with the code `refused` if the host rejects
- * the request
+ * Sends a request to the join service of a database host.
+ * @throws PgcmError with the code `refused` if the host rejects the request
  */
 export async function ask<T>(
   { host, path }: { readonly host: string; readonly path: '/join' | '/renew' },

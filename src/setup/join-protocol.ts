@@ -22,8 +22,8 @@ export const joinRequest = z.discriminatedUnion('kind', [
 export type JoinRequest = z.infer<typeof joinRequest>;
 
 /**
- * The answer to a new database host. It includes the CA key, with which the host signs its own certificate and later
- * admits other hosts.
+ * The answer to a new database host. It includes the private key of the CA (`authorityKey`). The host needs this key to
+ * sign its own certificate, and to let other hosts join later.
  */
 export const databaseAnswer = z.object({
   authority: pem,
@@ -47,7 +47,10 @@ export const appAnswer = z.object({
 
 export type AppAnswer = z.infer<typeof appAnswer>;
 
-/** What an application host sends to `/renew`. The host authenticates with its current certificate. */
+/**
+ * What an application host sends to `/renew` to get a new certificate. The host authenticates with its current
+ * certificate.
+ */
 export const renewRequest = z.object({ publicKey: pem });
 
 export const renewAnswer = z.object({ certificate: pem, endpoints });

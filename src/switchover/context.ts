@@ -29,7 +29,7 @@ export interface SwitchoverOptions extends CheckOptions {
   /** With `skip`, pgcm does not run a checkpoint. */
   readonly checkpointTimeout: Milliseconds | 'skip';
   readonly resumeTimeout: Milliseconds;
-  /** How long the cluster manager may take to accept a request to move the primary, or to remove that request. */
+  /** How long the cluster manager may take to accept a move request. The limit also applies to removing the request. */
   readonly moveTimeout: Milliseconds;
   /** How long the chosen standby (the target) may take to be promoted and accept writes. */
   readonly promoteTimeout: Milliseconds;
@@ -74,7 +74,7 @@ export interface Pausing {
 }
 
 export interface Plan {
-  /** The primary before the move, and its timeline at that time. */
+  /** The name of the old primary. `timeline` is its timeline before the move. */
   readonly primary: string;
   readonly timeline: number;
   readonly target: string;
@@ -99,7 +99,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
   /**
-   * Watches on etcd. The step `pause` opens them before it pauses clients. They stay open until the switchover ends.
+   * The etcd watches. The step `pause` opens them before it pauses clients. They stay open until the switchover ends.
    */
   watched: { readonly proxies: Watched<ProxyListing>; readonly route: Watched<RouteReading> } | undefined;
   /** Set by the step `pause` before the first PgBouncer is paused. */

@@ -7,8 +7,8 @@ import { sleep } from '../util/deadline.js';
 import type { SwitchoverContext } from './context.js';
 
 /**
- * A mandate proves to a node that this `pgcm failover` process holds the switchover lock. Every request that changes
- * something carries one.
+ * Returns the mandate, which proves to a node that this `pgcm failover` process holds the failover lock in etcd. Every
+ * request that changes something includes the mandate.
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'there is no mandate before the lock is held');
@@ -24,7 +24,7 @@ export function apiOf({ facts }: SwitchoverContext, member: string): NodeApi {
   return node.api;
 }
 
-/** Returns the API clients of all nodes. The clients of `members` come first in the list. */
+/** Returns a failover API client for each node, starting with the nodes named in `members`. */
 export function apisFirst(
   { apis, facts }: SwitchoverContext,
   ...members: readonly string[]

@@ -70,8 +70,8 @@ export async function runSwitchover(
 }
 
 /**
- * Once pgcm has started to move the primary, a single interrupt (Ctrl-C) no longer stops the run. This function logs
- * why the run was interrupted, why pgcm continues, and how long the run may still take.
+ * Warns that the switchover continues despite Ctrl-C or the loss of the failover lock, and says how much longer it may
+ * take. Logs nothing if pgcm has not started to move the primary, because the switchover then simply stops.
  */
 function logWhatGoesOn(
   context: SwitchoverContext,

@@ -30,7 +30,7 @@ export class Watched<T> {
   }
 
   /**
-   * Calls test() with the newest value, now and after each change, until it returns something other than undefined.
+   * Calls `test` with the newest value, now and after each change. Returns the first result that is not undefined.
    * @throws the error that `test` throws, or an error with the signal's reason after an abort
    */
   async until<R>(test: (value: T) => R | undefined, signal: AbortSignal): Promise<R> {

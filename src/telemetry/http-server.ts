@@ -15,7 +15,7 @@ export interface Reply {
   readonly body: string;
 }
 
-/** Answers requests for one path. Uses only data that the daemon already has. */
+/** The handler for one URL path. It answers from data that is already in memory. */
 export type Page = (query: URLSearchParams) => Reply | Promise<Reply>;
 
 export interface HttpServerOptions {
@@ -45,7 +45,7 @@ const SHUTDOWN_GRACE: Milliseconds = 250;
 
 const NO_QUERY = new URLSearchParams();
 
-/** Answers GET and HEAD until the signal is aborted. */
+/** Creates an HTTP server for GET and HEAD requests. It stops when the signal passed to `run` is aborted. */
 export function httpServer(options: HttpServerOptions): HttpServer {
   let onListening: (port: number) => void = () => undefined;
   const listening = new Promise<number>((resolve) => (onListening = resolve));
@@ -68,7 +68,7 @@ export function httpServer(options: HttpServerOptions): HttpServer {
         },
       );
       server.on('connection', (socket) => connections.add(socket));
-      // Closes connections without traffic, for example if a client does not read the answer.
+      // Closes stalled connections, for example if a client does not read the response.
       server.setTimeout(IDLE);
       const port = await listen(server, options);
       // An error on one connection must not bring down the server.

@@ -10,7 +10,7 @@ export interface LogOptions {
 
 /**
  * Creates the log of pgcm. Each event is one line with `ts`, `level`, `event`, `msg` and the fields of the event. The
- * format is logfmt for people at a terminal, and JSON for everything else.
+ * caller chooses the format: logfmt for people, or JSON for programs.
  */
 export function createLog({ write, format }: LogOptions): Log {
   const stream: DestinationStream = {

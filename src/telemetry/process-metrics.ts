@@ -39,7 +39,7 @@ export interface Source {
   readonly heardAt: () => Milliseconds | undefined;
 }
 
-/** @param read returns the certificates of this process, each with the name of the option that configures it */
+/** The expiry times of this daemon's TLS certificates. `name` is the option that configures the certificate. */
 export function certificateMetric(
   read: () => readonly { readonly name: string; readonly expires: Date | undefined }[],
 ): Metric {

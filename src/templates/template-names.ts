@@ -7,7 +7,7 @@ export type Shape = (
   | { readonly kind: 'list'; readonly item: Shape }
   | { readonly kind: 'fields'; readonly fields: Readonly<Record<string, Shape>> }
 ) & {
-  /** The value may be missing. A template may use it only inside an #if. */
+  /** Marks a value that can be missing. Templates must guard it with #if. */
   readonly optional?: true;
 };
 
@@ -69,7 +69,7 @@ export function templateContext(view: RouteView): Record<keyof typeof templateNa
   };
 }
 
-/** Numbers become text, because #if treats 0 as a missing value. */
+/** Returns the template fields of a member. The lag becomes a string, because #if treats the number 0 as false. */
 function named({ name, address, role, syncState, lag, healthy }: ViewedMember): Record<string, unknown> {
   return {
     Name: name,
@@ -84,7 +84,7 @@ function named({ name, address, role, syncState, lag, healthy }: ViewedMember): 
 /** An IP address from a range that RFC 5737 reserves for examples. */
 const SAMPLE_HOST = parseAddress('192.0.2.1');
 
-/** The values of an imaginary cluster with a primary and a standby. Templates are tested with these values. */
+/** The values of an imaginary cluster with a primary and a standby. pgcm validates templates with these values. */
 export function sampleView(parts: Partial<RouteView> = {}): RouteView {
   const primary = sampleMember('trial1', SAMPLE_HOST, 'primary');
   const standby = sampleMember('trial2', parseAddress('192.0.2.2'), 'standby');

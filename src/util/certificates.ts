@@ -27,7 +27,7 @@ const READ_TIMEOUT: Milliseconds = 10_000;
 
 /**
  * The certificates from one group of options, such as `api-tls-*`. In a daemon, this object runs as a service that
- * reloads the files.
+ * reloads the PEM files when they change.
  */
 export class Certificates implements Pem, Service {
   readonly name: string;
@@ -47,7 +47,8 @@ export class Certificates implements Pem, Service {
 
   /**
    * @param options the name of the group of options, such as `api-tls-*`. Used in messages.
-   * @throws PgcmError `usage` if a file cannot be read, or the key does not match the certificate
+   * @throws PgcmError with the code `usage` if a file is unreadable or invalid, or the key does not match the
+   * certificate
    */
   static async open(
     options: string,

@@ -22,7 +22,8 @@ export async function listens(
     };
     const onAbort = (): void =>
       end(() => reject(abortError(signal, `connecting to ${address}, port ${port}`)));
-    // A plain timer could fire just because this process was busy, and an open port would be reported as closed.
+    // If this process stalls, a plain timer could fire before the `connect` event is handled. An open port would then
+    // be reported as closed.
     const dropTimer = patientTimer(within, () => end(() => resolve(false)));
     signal.addEventListener('abort', onAbort, { once: true });
     socket.once('connect', () => end(() => resolve(true)));

@@ -3,8 +3,8 @@ export class LogOnce {
   readonly #logged = new Map<string, Set<string>>();
 
   /**
-   * Whether to log this problem. True only the first time for each subject and reason, until `settle()` resets the
-   * subject.
+   * Whether to log this problem. Returns true once for each pair of `subject` and `reason`. After `settle(subject)`,
+   * the same problem counts as new again.
    */
   isNew(subject: string, reason: string): boolean {
     const reasons = this.#logged.get(subject) ?? new Set();

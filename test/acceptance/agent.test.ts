@@ -47,7 +47,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
       sql(node, "SELECT string_agg(slot_name, ',' ORDER BY slot_name) FROM pg_replication_slots");
     for (const node of cluster.nodes) {
       const others = cluster.nodes.filter((name) => name !== node).join(',');
-      // A standby updates its slots every 30 seconds.
+      // The slots can take a while to appear, because pgcm updates them periodically.
       await eventually(async () => (await names(node)) === others, {
         limit: 60_000,
         what: `${node} has slots for ${others}`,

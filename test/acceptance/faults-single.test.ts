@@ -55,7 +55,7 @@ describe('switchovers with problems', () => {
     assert.equal(await cluster.primary(), roles.target);
   });
 
-  it('a proxy that starts during a switchover pauses the clients of its PgBouncer before it registers in etcd', () =>
+  it('a proxy that starts during a switchover pauses its clients before registering in etcd', () =>
     withLoad(async (load) => {
       await cluster.service('app01', 'stop', 'pgcm-proxy');
       const states = await watchStates(cluster);
@@ -79,7 +79,7 @@ describe('switchovers with problems', () => {
       assert.equal(await cluster.primary(), roles.target);
     }));
 
-  it('if etcd loses quorum before the move, clients resume on the old primary within pause-expiry', () =>
+  it('if etcd loses quorum before the move, clients resume on the old primary without errors', () =>
     withLoad(async (load) => {
       const held = await HeldRun.at(cluster, 'migrate', 'begin');
       await loseQuorum(cluster);

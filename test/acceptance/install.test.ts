@@ -24,7 +24,7 @@ export const onlyInFullRun = 'it builds and installs the Debian package, which t
 
 const names = Object.keys(readmeHosts) as ReadmeHost[];
 
-/** The commands at the beginning of the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */
+/** The installation commands in the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */
 const commands = [...readFileSync(packageFile('README.md'), 'utf8').matchAll(/^ {4}(\w+)\$ (.+)$/gm)].map(
   ([, host = '', command = '']) => ({ host: host as ReadmeHost, command }),
 );
@@ -71,7 +71,7 @@ describe('the installation that the README describes', () => {
 
   it('running pgcm init a second time changes nothing', async () => {
     // After hosts have joined, two services still update files in the background. Let them finish first.
-    // pgcm-renew adds the new etcd members to pgcm's configuration, and pgcm-proxy adds the standbys to PgBouncer's.
+    // pgcm-renew adds the new etcd members to pgcm's configuration, and pgcm-proxy adds the standbys to pgbouncer.ini.
     await hosts.check('pg01', 'systemctl start pgcm-renew');
     const listsBothStandbys = async (): Promise<boolean> =>
       /^app_ro = host=\S+,\S+ /m.test(await hosts.check('pg01', 'cat /etc/pgbouncer/pgbouncer.ini'));
@@ -110,7 +110,7 @@ describe('the installation that the README describes', () => {
       return Promise.all(shown);
     };
     const before = await certificates();
-    // pgcm renews a certificate after two thirds of its lifetime, or if it is missing.
+    // Delete the certificate to force a renewal. Otherwise pgcm would renew it only after two thirds of its lifetime.
     await hosts.check(host, 'rm /etc/pgcm/tls/postgres.crt');
     // Break psql, so that the first run of pgcm-renew fails to reload PostgreSQL. The second run must retry the reload.
     await hosts.check(host, 'ln -s /bin/false /usr/local/bin/psql && ! systemctl start pgcm-renew');

@@ -104,7 +104,7 @@ it('show-uri prints a URI for the primary, or for a standby with --role replica'
   assert.match(toPrimary, new RegExp(`^postgresql://app@${primary}:5432,`));
   assert.equal(await ask(toPrimary), `${primary}|f`);
   assert.match(await ask(await uri('--role', 'replica', ...common)), /\|t$/);
-  // With the hosts in reverse order, the URI must reach the same server, but the connection may take longer.
+  // The URI must also reach the primary if its hosts are listed in reverse order.
   const backwards = toPrimary.replace(
     /@([^/]*)/,
     (_, hosts: string) => `@${hosts.split(',').reverse().join(',')}`,
@@ -112,11 +112,11 @@ it('show-uri prints a URI for the primary, or for a standby with --role replica'
   assert.equal(await ask(backwards), `${primary}|f`);
 });
 
-it('the proxy does not rewrite files or reload services while the cluster is stable', async () => {
+it('pgcm proxy does not rewrite files or reload services while the cluster is stable', async () => {
   await cluster.heal();
   const files = ['/etc/haproxy/haproxy.cfg', '/etc/pgbouncer/pgbouncer.ini'];
   const stamp = (): Promise<string> => cluster.output('app01', 'stat', '-c', '%i %Y', ...files);
-  // Standbys may have just rejoined the cluster. So wait until the files do not change any more.
+  // A standby that has just rejoined can still cause a rewrite, so first wait until the files stop changing.
   let [stable, since] = [await stamp(), Date.now()];
   await eventually(
     async () => {

@@ -39,7 +39,7 @@ export class Command {
   }
 }
 
-/** Waits until `isSo` returns true, and throws after `timeoutMs`. `what` describes the condition in the error. */
+/** Waits until `isSo` returns true, or throws after `timeoutMs`. The error message includes `what`. */
 export function until(
   what: string,
   timeoutMs: number,

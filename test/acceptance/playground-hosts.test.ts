@@ -54,7 +54,7 @@ test('while a playground is up, lookAtMachine finds its processes and namespaces
   await assertUnchanged(before, 'after up and down');
 });
 
-test('`down` removes everything, even if `up` was killed at any point', async (t) => {
+test('`down` removes everything, no matter when `up` was killed', async (t) => {
   const state = join(playgrounds, 'killed');
   const freshCache = { ...environment, PGCM_PLAYGROUND_CACHE: join(folder, 'cache') };
   const points: [string, NodeJS.ProcessEnv][] = [
@@ -209,7 +209,7 @@ test('two playgrounds run at the same time', async (t) => {
     assert.notEqual((await one.exec('pg01', ['touch', '/opt/pgcm/x'])).status, 0);
   });
 
-  await t.test('`down` removes one playground, and the other playground continues', async () => {
+  await t.test('`down` removes one playground, and leaves the other one running', async () => {
     await two.down();
     assert.equal((await one.exec('pg02', ['true'])).status, 0);
     await one.down();

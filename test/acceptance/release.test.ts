@@ -42,7 +42,7 @@ describe('a cluster on Debian 13', () => {
     await cluster.assertCalm();
   });
 
-  it('can stop PgBouncer while a client is connected', async () => {
+  it('shuts PgBouncer down cleanly for a restart, even while a client is connected', async () => {
     const url = 'host=app01 port=6432 dbname=app user=app';
     const client = await cluster.playground.spawn('client01', ['psql', '-XAt', url]);
     try {

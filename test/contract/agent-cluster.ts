@@ -64,7 +64,7 @@ export class AgentCluster {
     await this.native.isComplete();
   }
 
-  /** Updates the entitlement record in etcd. Increments its version (`counter`), unless `change` specifies one. */
+  /** Updates the entitlement record in etcd. Increments the record's `counter`, unless `change` sets it. */
   async put(change: Partial<Entitlement>): Promise<void> {
     const before = await this.native.record();
     if (before === undefined) throw new Error('there is no record of who may be promoted');

@@ -20,7 +20,7 @@ describe('how the agent stops PostgreSQL', () => {
   });
   after(() => cluster?.remove());
 
-  it('stop_timeout limits how long a frozen postmaster delays a stop. A second stop succeeds, too', async () => {
+  it('the stop action kills a frozen postmaster after stop_timeout, and is idempotent', async () => {
     process.kill(pg01.postmaster, 'SIGSTOP');
     await pg01.ok('stop', { stop_timeout: '2' });
     assert.deepEqual(await pg01.processes(), []);

@@ -90,7 +90,7 @@ describe('the program that inserts rows for the benchmark', () => {
     assert.ok(load.acks.every(({ sent, done }) => first.at <= sent && sent <= done && done <= last.at));
   });
 
-  it('prepares some statements, and sends other statements with the simple query protocol', async () => {
+  it('uses both prepared statements and the simple query protocol', async () => {
     // In pg_stat_activity, a prepared insert shows $1, while a simple query shows the values.
     const seen = new Set<boolean>();
     await eventually(async () => {
@@ -195,7 +195,7 @@ describe('the program that inserts rows for the benchmark', () => {
     assert.match(load.failures[0]?.message ?? '', /relation "load" does not exist/);
   });
 
-  it('stops waiting for a slow insert. If the insert commits anyway, lostAndDoubt() reports the row as in doubt', async () => {
+  it('lostAndDoubt() reports a row as in doubt if its insert timed out, but committed later', async () => {
     await admin.query('begin; lock table load in exclusive mode');
     await eventually(() => load.failures.filter(({ during }) => during === 'statement').length >= 3);
     await admin.query('commit');
@@ -219,7 +219,7 @@ describe('the program that inserts rows for the benchmark', () => {
   });
 });
 
-describe('the prober of the benchmark', () => {
+describe('the program that probes a server for the benchmark', () => {
   it('records when a server accepts writes, and when the server is gone', async () => {
     const server = await startPostgres();
     const postgres = await server.connect();

@@ -106,7 +106,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'resumed');
     });
 
-    it('undoes the pause of a single database if the call is aborted', async () => {
+    it('aborting `pause` for a single database leaves nothing paused', async () => {
       const transaction = await bench.openTransaction();
       await assert.rejects(bouncer.pause(['app'], AbortSignal.timeout(100)), (error) =>
         hasCode(error, 'aborted'),
@@ -127,7 +127,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal(await bouncer.resume(soon()), 'resumed');
     });
 
-    it('undoes the pause of all databases if the call is aborted', async () => {
+    it('aborting `pause` for all databases leaves nothing paused', async () => {
       const transaction = await bench.openTransaction();
       await assert.rejects(bouncer.pause('all', AbortSignal.timeout(100)), (error) =>
         hasCode(error, 'aborted'),
@@ -146,7 +146,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       assert.equal((await bouncer.databases(soon()))[0]?.host, SECOND);
     });
 
-    it('keeps a changed setting until the next RELOAD', async () => {
+    it('a setting changed with SET lasts until the next RELOAD', async () => {
       assert.equal(await bouncer.setting('server_login_retry', soon()), '15');
       await bouncer.set('server_login_retry', LOGIN_RETRY_WHILE_PAUSED, soon());
       assert.equal(await bouncer.setting('server_login_retry', soon()), LOGIN_RETRY_WHILE_PAUSED);

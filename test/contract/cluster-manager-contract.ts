@@ -6,7 +6,10 @@ import { eventually } from '../support/eventually.js';
 
 /** The cluster manager on one host. */
 export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
-  /** Calls `hint()` once with each possible value. Returns the first `count` reports of `follow()`. */
+  /**
+   * Watches the cluster with `follow()`, and returns its first `count` reports. Also calls `hint()` once with each
+   * possible value. A hint tells the cluster manager which change pgcm expects next.
+   */
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
 
@@ -23,7 +26,6 @@ const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 /**
  * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy. A view is what
  * the cluster manager reports: the primary, the state and address of each member, and whether there is a quorum.
- * `hint()` tells the cluster manager which change pgcm expects next.
  * @param requests 'withdrawn' if a switchover request persists until it is withdrawn, 'short-lived' if it expires
  * within seconds
  */
@@ -78,7 +80,7 @@ export function clusterManagerContract(
     });
   }
 
-  it('contract: after all requests were withdrawn, no host reports a request', async () => {
+  it('contract: once all switchover requests are withdrawn, no host lists any', async () => {
     const { primary, others, on } = await cluster();
     const [here, there] = [on(primary), on(others[0] ?? primary)];
     // The target already is the primary, so nothing moves.

@@ -100,7 +100,7 @@ describe('a standby with WAL that the new primary lacks', () => {
     await follow(standby, primary, 'pg03');
     await client.query('CREATE TABLE only_here (n int)');
     assert.equal(await ask(standby, `SELECT to_regclass('only_here')::text`), null);
-    // pgcm can recognise this standby, because the standby reports more WAL than this primary has sent.
+    // pgcm can detect the divergence, because the standby reports more WAL than the primary has sent.
     await eventually(
       async () =>
         (await valueOf(client, 'SELECT bool_and(flush_lsn > sent_lsn) FROM pg_stat_replication')) === true,
@@ -170,7 +170,7 @@ describe('a standby with WAL that the new primary lacks', () => {
   });
 });
 
-/** Makes a server stream from this primary over TCP, like a standby on another host. */
+/** Makes `server` stream from `primary` over TCP, like a standby on another host. */
 async function follow(server: PostgresServer, primary: PostgresServer, name: string): Promise<void> {
   const conninfo = `host=127.0.0.1 port=${primary.port} user=postgres application_name=${name}`;
   await ask(server, `ALTER SYSTEM SET primary_conninfo = '${conninfo}'`);

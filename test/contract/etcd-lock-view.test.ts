@@ -70,7 +70,7 @@ describe('how other processes see the failover lock in etcd', () => {
     await held.release(forever);
   });
 
-  it('removeDead() removes a lock without a lease, and returns "gone" for one that vanishes meanwhile', async () => {
+  it('removeDead() removes a lock that has no lease, and returns "gone" if a lock vanishes during the call', async () => {
     const etcd = connect(servers);
     const view = new EtcdLockView(etcd, '/master');
     await etcd.put('/master/abc', 'somebody', forever);
@@ -100,7 +100,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.deepEqual(await view.owner(forever), found);
   });
 
-  it('the error for a stale mandate names the current lock holder, but not its id and revision', async () => {
+  it('the error for a stale mandate names the current lock holder, but does not reveal the valid mandate', async () => {
     const etcd = connect(servers);
     const mandates = new EtcdMandateCheck(etcd, '/master');
     const old = { switchover: 'S0', lockRevision: 1n };
@@ -125,7 +125,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.doesNotMatch(told, new RegExp(`\\b${held.revision}\\b`));
   });
 
-  it('the lock is read again if the answer from etcd is too old', async () => {
+  it('verify() reads the lock again if the first read took more than a second', async () => {
     const etcd = connect(servers);
     const held = await lockOf(etcd).acquire(holder, forever);
     let reads = 0;
@@ -149,7 +149,7 @@ describe('how other processes see the failover lock in etcd', () => {
     assert.equal(reads, 2);
   });
 
-  it('no mandate is valid while etcd does not answer', async () => {
+  it('verify() fails while etcd is down', async () => {
     const mandates = new EtcdMandateCheck(connect(servers, { timeout: 500 }), '/master');
     await servers.killAll();
     await assert.rejects(mandates.verify(undefined, forever), (error) => hasCode(error, 'unavailable'));

@@ -68,7 +68,7 @@ describe('pause requests in etcd', () => {
     assert.equal(lock.trim(), `/site-a/master/${lease.toString(16)}`);
   });
 
-  it('are refused after the lock was lost, and the error says who holds the lock now', async () => {
+  it('are refused if the writer has lost the failover lock, and the error names the new holder', async () => {
     const etcd = connect(servers);
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);
@@ -134,7 +134,7 @@ describe('pause requests in etcd', () => {
     await relay.close();
   });
 
-  it('are not overwritten with an older request when a frozen etcd member resumes', async () => {
+  it('are not overwritten with an older request when a frozen etcd member wakes up', async () => {
     const etcd = connect(servers);
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);

@@ -133,7 +133,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch cannot start above the current revision + 1, because it would miss changes', async () => {
+  it('a watch is refused if it starts beyond the next revision, because it would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);
@@ -231,8 +231,8 @@ describe('when etcd is restored from a backup while the daemons run', () => {
 });
 
 /**
- * Returns an etcd client whose watches deliver no events. Calling end() makes these watches fail. Later watches work
- * normally.
+ * Returns an etcd client whose watches deliver no events. Calling end() makes these watches fail. Watches opened after
+ * end() work normally.
  */
 function withSilentWatch(servers: EtcdServers): { readonly etcd: Etcd; readonly end: () => void } {
   const etcd = connect(servers);

@@ -148,7 +148,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     );
   });
 
-  it('failover can write its keys, and cleanup can remove a stale lock', async () => {
+  it('pgcm failover can write its etcd keys, and pgcm cleanup can remove a stale lock', async () => {
     const etcd = as('pgcm-failover');
     const requests = new EtcdPauseRequests(etcd, followed, new FakeLog());
     const held = await lockOf(etcd);
@@ -189,7 +189,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     assert.doesNotMatch(dryRun.output + dryRun.errors, denied);
   });
 
-  it('status, history and show-uri can read everything that they show', async () => {
+  it('the commands status, history and show-uri can read everything that they show', async () => {
     const root = as('root');
     await topologiesOf(root).publish(topologyOf(), { address: first, expected: 0n }, forever);
     await new EtcdHistoryStore(root).add(reportOf('S1'), forever);
@@ -205,7 +205,7 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     assert.match(uri.output, /^postgresql:/);
   });
 
-  it('adopt can replace the entitlement record', async () => {
+  it('pgcm adopt can replace the entitlement record', async () => {
     const entitlements = entitlementsOf(as('pgcm-adopt'));
     const record: Entitlement = {
       ...{ system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 },

@@ -47,7 +47,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
 
   afterEach(closeClients);
 
-  it('a client can read, publish and watch the route, and take the lock', async () => {
+  it('a client can read, publish and watch the route, and take the failover lock', async () => {
     const etcd = connect(servers, secure);
     const routes = routesOf(etcd);
     const follow = new Follow(routes);

@@ -139,7 +139,7 @@ describe('mistakes and accidents on a native cluster', () => {
     cluster.members.pop();
     try {
       twin.start();
-      await twin.logs(/already has a member named pg02, at 127\S+. Set another member-name/);
+      await twin.logs(/already has a member named pg02, at 127\S+. Change member-name/);
       assert.equal(existsSync(twin.data), false);
       assert.equal((await cluster.report(standby))?.state, 'standby');
     } finally {

@@ -20,7 +20,7 @@ const release: PauseRequest = { ...pause, phase: 'release', release: 42n };
 export interface PauseRequestsSetup {
   readonly requests: PauseRequests;
   readonly acquire: () => Promise<HeldLock>;
-  /** Takes the failover lock away from its holder. */
+  /** Makes `held` lose the failover lock, which prevents two switchovers from running at the same time. */
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 

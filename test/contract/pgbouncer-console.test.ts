@@ -49,7 +49,7 @@ describe("PgBouncer's console", () => {
     await postgres.stop();
   });
 
-  it('moves a client to another host without disconnecting it', async () => {
+  it('switches a client to another PostgreSQL host without disconnecting it', async () => {
     const client = await server.connect('app');
     const where = async (): Promise<unknown> =>
       (await client.query<{ host: string }>('SELECT host(inet_server_addr()) AS host')).rows[0]?.host;
@@ -182,7 +182,7 @@ describe("PgBouncer's console", () => {
     await eventually(async () => (await consoleConnections()) === 1);
   });
 
-  it('pgcm closes connections that time out because PgBouncer is frozen', async () => {
+  it('if PgBouncer is frozen, pgcm times out and closes its console connections', async () => {
     const impatient = as({ timeout: 50 });
     server.signal('SIGSTOP');
     await rejectsWith(impatient.databases(soon()), 'timed-out', /SHOW DATABASES.*: no answer within 50ms/);
@@ -277,7 +277,7 @@ describe("PgBouncer's console", () => {
     }
   });
 
-  it('the error names the socket if PgBouncer does not listen on it', async () => {
+  it('if PgBouncer is unreachable, the error includes the socket path', async () => {
     await rejectsWith(
       as({ port: 1 }).databases(soon()),
       'unavailable',

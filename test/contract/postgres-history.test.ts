@@ -122,7 +122,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     );
   });
 
-  it('an error is reported if files are missing in the data directory, or if the control file is broken', async () => {
+  it('reading the control file fails if it is corrupt, or if PG_VERSION is missing', async () => {
     const server = await startPostgres();
     servers.push(server);
     await server.end('SIGINT');
@@ -141,7 +141,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
   });
 });
 
-/** The same function as in docs/manual.md and docker/make-seed. */
+/** The SQL that creates pgcm.timeline_history(), as in docs/manual.md and docker/make-seed. */
 const timelineHistoryFunction = [
   'CREATE SCHEMA pgcm',
   `CREATE FUNCTION pgcm.timeline_history() RETURNS text

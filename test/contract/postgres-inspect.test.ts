@@ -54,8 +54,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
            GRANT pg_checkpoint TO checkpoints;
          END IF;
        END $$`,
-      // The role `pgcm` gets the other privileges that docs/manual.md lists. The roles `plain` and `app` can only log
-      // in.
+      // The role `pgcm` gets the privileges that docs/manual.md lists, except pg_checkpoint. The roles `plain` and
+      // `app` can only log in.
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',
       'CREATE ROLE app LOGIN',
@@ -249,7 +249,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     );
   });
 
-  it('waits until a checkpoint is done, and can probe PostgreSQL in the meantime', async () => {
+  it('checkpoint() waits until the checkpoint is done, and probe() works in the meantime', async () => {
     const checkpoints = async (): Promise<string> => {
       const { rows } = await (
         await client()

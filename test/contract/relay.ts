@@ -30,12 +30,12 @@ export class Relay {
     }
   }
 
-  /** As soon as a client sends `text`, the relay stops forwarding answers to this client. */
+  /** Stops forwarding the server's responses to the next client that sends `text`. */
   swallowAnswersAfter(text: string): void {
     this.#onText = { text, act: (_client, target) => target.pause() };
   }
 
-  /** As soon as a client sends `text`, the relay resets the connection of this client. */
+  /** Resets the connection of the next client that sends `text`. */
   cutAfter(text: string): void {
     this.#onText = { text, act: (client) => client.resetAndDestroy() };
   }

@@ -22,8 +22,8 @@ const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
 /**
  * The setup from docs/manual.md: each PgBouncer has its own config file, which includes the file that pgcm writes. The
- * file from pgcm contains only [databases], because a second [pgbouncer] section would reset all settings to their
- * defaults.
+ * file from pgcm contains only [databases], because a second [pgbouncer] section would reset the settings of the first
+ * one to their defaults.
  */
 describe('two PgBouncers behind one port (so_reuseport)', () => {
   const root = serverFolder('reuse');

@@ -147,7 +147,7 @@ describe('the probe of the primary', () => {
     const findingAt = async (server: { port: number }, timeout?: number): Promise<string> =>
       (await lookerOf(server, timeout).find(address, soon())).kind;
 
-    it(`${kind}: reports whether clients could connect`, async () => {
+    it(`${kind}: reports whether the server accepts connections`, async () => {
       assert.equal(await findingAt(primary), kind === 'without credentials' ? 'accepts' : 'writes');
       assert.equal(await findingAt(standby), kind === 'without credentials' ? 'accepts' : 'read-only');
       assert.equal(await findingAt({ port: 1 }), 'gone');
@@ -171,7 +171,7 @@ describe('the probe of the primary', () => {
       standby = await startPostgres({ standbyOf: primary });
     });
 
-    it(`${kind}: if another program listens on the port, the server counts as gone`, async () => {
+    it(`${kind}: the server counts as gone if the program on its port is not PostgreSQL`, async () => {
       const rude = createServer((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
       await new Promise<void>((resolve) => rude.listen(0, '127.0.0.1', resolve));
       try {
@@ -292,7 +292,7 @@ describe('the probe of the primary', () => {
     assert.deepEqual(await probe.find(address, soon()), { kind: 'accepts', trouble });
   });
 
-  it('names the address and port if nothing is listening, and times out on a frozen server', async () => {
+  it('takesWrites() throws if nothing is listening, or if the server is frozen', async () => {
     await assert.rejects(
       probeOf({ port: 1 }).takesWrites(address, soon()),
       (error) => hasCode(error, 'unavailable') && /127\.0\.0\.1, port 1, as postgres/.test(error.message),

@@ -58,6 +58,6 @@ export function routeStoreContract(
 
   it('follow() reports nothing if its signal has already aborted', async () => {
     const { routes } = await make();
-    await routes.follow(() => assert.fail('nothing must be reported'), AbortSignal.abort());
+    await routes.follow(() => assert.fail('follow() must not report anything'), AbortSignal.abort());
   });
 }

@@ -59,7 +59,8 @@ describe('whether a standby can stream from the primary', () => {
     await disconnect(next);
     await next.promote();
     await next.ask('INSERT INTO t SELECT -2 FROM generate_series(1, 10000)');
-    // The old primary is promoted, too. Then both members have a timeline 3, with different content.
+    // Restart the old primary as a standby, and promote it too. Then both members have a timeline 3, with different
+    // content.
     await old.end('SIGINT');
     await makeStandby(old.options, undefined);
     await old.start();

@@ -131,7 +131,7 @@ describe('copying the data of the primary', () => {
     }
   });
 
-  it('a new copy keeps tablespaces and a separate pg_wal on their disks, and removes the previous copy there', async () => {
+  it('a new copy replaces tablespaces and a separate pg_wal without moving them to another disk', async () => {
     const [table, wal] = [join(member.folder, 'fast disk'), join(member.folder, 'wal')];
     for (const folder of [table, wal]) mkdirSync(folder);
     await primary.ask(`CREATE TABLESPACE fast LOCATION '${table}'`);

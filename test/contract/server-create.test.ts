@@ -49,7 +49,7 @@ describe('creating a database cluster', () => {
     assert.deepEqual(readdirSync(dataDirectory), ['precious']);
   });
 
-  it('creates missing parent directories, or tells the administrator what to create if permission is denied', async () => {
+  it('creates missing parent directories; on a permission error, asks the administrator to create the data directory', async () => {
     const [above, forbidden] = [join(member.folder, '17'), join(member.folder, 'forbidden')];
     mkdirSync(forbidden, { mode: 0o500 });
     await create({ ...member.options, dataDirectory: join(above, 'main') }, never);

@@ -31,7 +31,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
   afterEach(() => Promise.all([old.remove(), next.remove()]));
 
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
-    it(`after a shutdown with ${signal} and a rewind, the old primary streams from the new primary, and keeps its own configuration`, async () => {
+    it(`the rewound server streams from the new primary, and keeps its own configuration (shutdown signal: ${signal})`, async () => {
       old.configure('work_mem = 5MB');
       // As after a real failover, the old primary first starts as a standby of the new primary.
       await startAsStandbyOf(next, old);
@@ -118,8 +118,8 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 });
 
 /**
- * Whether pg_rewind has begun to change the data. pg_rewind overwrites postgresql.conf with the new primary's version.
- * After that, the file no longer contains the path of this member's folder.
+ * Whether pg_rewind has begun to change the data. Each member's postgresql.conf contains the path of its own folder.
+ * That path disappears when pg_rewind overwrites the file with the new primary's copy.
  */
 function isChanged({ options, folder }: Member): boolean {
   return !readFileSync(join(options.dataDirectory, 'postgresql.conf'), 'utf8').includes(folder);

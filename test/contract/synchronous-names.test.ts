@@ -12,7 +12,7 @@ import { serverFolder, serverIdentity, ServerProcess } from './server-process.js
 const receiver = `${BINARIES}/pg_receivewal`;
 
 /** docs/decisions/0014 and test/model/synchronous.ts rely on the PostgreSQL behaviour tested here. */
-describe('in synchronous_standby_names, PostgreSQL counts connections, and not standbys', () => {
+describe('the N in synchronous_standby_names = FIRST N (...) counts connections, not standbys', () => {
   const cleanups: (() => Promise<void>)[] = [];
   afterEach(async () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
@@ -78,7 +78,7 @@ describe('in synchronous_standby_names, PostgreSQL counts connections, and not s
     assert.match(second.output, /replication slot "b" is active/);
   });
 
-  it('sync_priority is the position in synchronous_standby_names, so it shows whether a walsender has reloaded', async () => {
+  it('sync_priority is the position of a standby in the list, so it shows which list the walsender has loaded', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 1 (b)');

@@ -30,7 +30,7 @@ export class FakeEntitlements implements EntitlementStore {
   failure: Error | undefined;
   /** Called before each write. */
   onWrite: (record: Entitlement) => void = () => undefined;
-  /** Carries out a delayed write. Returns whether the write succeeded. */
+  /** Applies the write that `doubt-late` has held back. Returns whether the write succeeded. */
   late: (() => boolean) | undefined;
   readonly #followers = new Followers<EntitlementReading>();
   #reading: EntitlementReading = { kind: 'missing', revision: 0n };

@@ -38,7 +38,7 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
   }
 
   /**
-   * Gives the lock to this holder, even if somebody else holds the lock.
+   * Gives the lock to `holder`, even if it is already taken.
    * @param holder pass undefined to simulate pgsql-cluster-manager (pgcm's predecessor), which records no holder
    * @param alive false if the process of the holder has died
    */

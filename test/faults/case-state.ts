@@ -19,7 +19,8 @@ export interface CaseState {
   readonly marks: Marks;
   faultAt: number;
   /**
-   * The time at which the test resumed the frozen process. For SIGKILL, this is the time of the kill.
+   * The time at which the test resumed the frozen process. If the test killed the process instead, this is the time of
+   * the kill.
    */
   backAt: number;
   status: ExpectedStatus | undefined;

@@ -19,7 +19,7 @@ export interface HeldRunOptions {
   readonly args?: readonly string[];
 }
 
-/** A switchover that was started on client01. One of its steps waits until release() is called. */
+/** A run of `pgcm failover` on the test host client01. It blocks at a chosen step until the test calls release(). */
 export class HeldRun {
   private constructor(
     private readonly cluster: Cluster,

@@ -37,8 +37,7 @@ export interface PrimaryPeriod {
 
 /**
  * Joins consecutive samples of the same timeline into one period. A sample shows the state at some moment between the
- * query and its answer. So the node is only known to be a primary from the first answer until the last query. These two
- * moments are the bounds of the period.
+ * query and its answer. To be safe, the period therefore starts with the first answer and ends with the last query.
  */
 export function primaryPeriods(node: string, samples: readonly Sample[]): readonly PrimaryPeriod[] {
   const periods: PrimaryPeriod[] = [];
@@ -58,7 +57,7 @@ export function primaryPeriods(node: string, samples: readonly Sample[]): readon
   return periods;
 }
 
-/** @returns one sentence for each pair of nodes that were primaries at the same time or wrote the same timeline */
+/** @returns a message for each case in which two nodes were primaries at the same time, or on the same timeline */
 export function doublePrimaries(samples: ReadonlyMap<string, readonly Sample[]>): readonly string[] {
   const periods = [...samples].flatMap(([node, list]) => primaryPeriods(node, list));
   return periods.flatMap((one, index) =>

@@ -3,7 +3,10 @@ import { machineClock } from '../../bench/clock.js';
 import type { Arena } from './arena.js';
 import { Load } from './load.js';
 
-/** Even after a failed switchover, clients continue within this time: `pause-expiry` (25 s), plus a proxy restart. */
+/**
+ * The longest that clients may have to wait, even after a failed switchover. It allows for the pause to expire
+ * (`pause-expiry`, 25 s) and for a proxy to restart.
+ */
 export const expiryLimit = 40_000;
 
 /**

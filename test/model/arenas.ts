@@ -11,8 +11,8 @@ import type { Bounds, World } from './world.js';
 import { noFaults } from './world.js';
 
 /**
- * A scenario for the model checker: a small cluster and its possible faults. The checker searches all states that this
- * cluster can reach, unless `limits` stops it earlier.
+ * A scenario for the model checker: a small cluster and its possible faults. The checker (docs/model.md) explores all
+ * states that this cluster can reach, unless `limits` stops it earlier.
  */
 export interface Arena {
   readonly about: string;
@@ -213,7 +213,10 @@ export interface Run {
   readonly ms: number;
 }
 
-/** @param table the rules by which `pgcm supervise` chooses its next action. Only native clusters use them. */
+/**
+ * Explores a scenario, with the safety rules listed in `without` disabled. In a native cluster, `pgcm supervise`
+ * chooses its next action from the decision table `table`.
+ */
 export function runArena(
   arena: Arena,
   without: readonly Rule[],

@@ -6,7 +6,8 @@ import type { Backup, EntitlementRecord, Member, MemberId, State } from './state
 /**
  * Simulates the entitlement record: the etcd key that says who is the primary and who may be promoted. Every write is a
  * compare-and-set, which succeeds only if the record has not changed since the writer read it. Real etcd compares
- * revisions. The model instead gives each process a flag `fresh`, which is cleared when another process writes.
+ * revisions. The model instead gives each process a flag `fresh`, which means that its copy of the record is up to
+ * date.
  *
  * A write that got no answer may still take effect later, unless another write succeeds first.
  */
@@ -43,9 +44,9 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * In a native cluster, member `id` asks the other members whether they have seen a newer record than the one in etcd.
- * That can happen after etcd was restored from a backup. Returns true if one of them has seen a newer record. Member
- * `id` must then leave the record unchanged. Members answer even if their PostgreSQL is down.
+ * Whether member `id` learns that another member has seen a newer record than the one in etcd. If so, etcd was restored
+ * from a backup, and member `id` must not change the record. Members ask each other only in a native cluster. They
+ * answer even if their PostgreSQL is down.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

@@ -40,7 +40,10 @@ export function managerSteps(world: World, state: State, id: MemberId): readonly
   return steps;
 }
 
-/** An idle manager checks PostgreSQL, takes an advisory lock, reads the record and decides what to do. */
+/**
+ * Returns the possible next steps of an idle manager. In each, the manager checks PostgreSQL, takes an advisory lock,
+ * reads the record and starts a change.
+ */
 function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;
   const { postgres, manager } = memberOf(state, id);
@@ -86,8 +89,8 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
 
 /**
  * Returns the state after the member's replication manager has taken the advisory lock that protects
- * synchronous_standby_names. If another session holds this lock, the manager terminates that session. Without rule 2
- * (see rules.ts), there is no lock.
+ * synchronous_standby_names. If another session holds this lock, the manager terminates that session. If safety rule 2
+ * is switched off (see rules.ts), there is no lock.
  */
 function locked({ rules }: World, state: State, id: MemberId): State {
   if (!rules['2']) return state;
@@ -99,9 +102,8 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * A frozen manager belongs to an old supervise process that hung and was replaced. Without its PostgreSQL session, such
- * a manager cannot change settings. So this function returns undefined, unless the manager is about to write the
- * entitlement record.
+ * Returns the manager of a frozen supervise process if it can still have an effect, and undefined otherwise. It has
+ * lost its PostgreSQL session, so it matters only if it is about to write the entitlement record to etcd.
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

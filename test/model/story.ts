@@ -43,9 +43,9 @@ function stepLines(
 }
 
 /**
- * Some forbidden states have not harmed clients yet: for example, a promotable standby lacks a commit. This function
- * finds the shortest continuation in which clients really lose that commit. The only faults that this search injects
- * are crashes. It is allowed one more timeline than the search that found the forbidden state.
+ * Shows how a forbidden state leads to data loss. For example, a promotable standby that lacks a commit does no harm
+ * until it is promoted. So a second search finds the shortest sequence of further events that loses a commit. It
+ * injects only crashes, and its limit on timelines is raised by one.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;

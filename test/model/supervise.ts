@@ -20,8 +20,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * Returns the value of synchronous_standby_names for `entitled`, the members that may be promoted. In strict mode, if
- * `entitled` contains no standby, the result is the barrier: a value that makes all commits wait.
+ * Returns synchronous_standby_names for the primary `id`. `entitled` lists the members that may be promoted. Strict
+ * mode allows no commit without a synchronous standby. In that mode, an empty list of standbys is replaced by the
+ * *barrier*: a value that makes all commits wait.
  */
 export function namesFor({ bounds }: World, id: MemberId, entitled: Names): Names {
   const standbys = entitled & ~bit(id);
@@ -77,7 +78,7 @@ export class Supervise {
   }
 
   /**
-   * Proves that the barrier is in effect. supervise makes a test commit, which must still wait after all standbys have
+   * Proves that the barrier is in effect. The proof is a test commit that is still waiting after all standbys have
    * flushed it.
    */
   prove(): readonly ModelStep[] {
@@ -109,10 +110,9 @@ export class Supervise {
 
   /**
    * Returns true if no walsender can release waiting commits. Each walsender has its own copy of
-   * synchronous_standby_names. A walsender can release commits only if this copy has no barrier and lists the standby
-   * that the walsender serves. The real `pgcm supervise` cannot see these copies. It reads
-   * pg_stat_replication.sync_priority instead: the real barrier starts with dummy names, so a walsender that has loaded
-   * it shows a larger number there.
+   * synchronous_standby_names. It releases commits only if that copy lists its standby and has no barrier. Outside this
+   * model, `pgcm supervise` cannot see the copies, and reads pg_stat_replication instead. The barrier puts dummy names
+   * before the standbys, so a walsender that has loaded it shows a larger sync_priority.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -190,8 +190,8 @@ export class Supervise {
   }
 
   /**
-   * Sets synchronous_standby_names to the standbys that etcd lists as promotable. If the rule `3-copies` is on, the
-   * barrier stays until every walsender has loaded the new list.
+   * Sets synchronous_standby_names to the standbys that etcd lists as promotable. If rule `3-copies` (see rules.ts) is
+   * on, the barrier stays until every walsender has loaded the new list.
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;

@@ -1,6 +1,6 @@
 import { testArenas } from './explored.js';
 
 export const onlyInFullRun =
-  'the model test `native-members` already checks the same rules with the same faults';
+  'it models two members under Pacemaker, and the test `native-members` covers the same rules and faults';
 
 testArenas(({ bounds, native }) => bounds.members === 2 && native !== true);

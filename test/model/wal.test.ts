@@ -25,7 +25,7 @@ test('a standby can stream if its timeline and position are in the history of it
   assert.ok(!canStream('ab2cd', 'ab2c'), 'the standby is ahead of the source');
 });
 
-test('as in PostgreSQL, a standby can stream from a different timeline that has the same number', () => {
+test('as in PostgreSQL, a diverged standby can still stream if both servers use the same timeline number', () => {
   assert.ok(canStream('a2b', 'a2cd'));
 });
 
@@ -39,6 +39,6 @@ test('pg_rewind does nothing if the server to rewind is behind but has not diver
   assert.equal(rewound('ab', 'ab2c'), 'ab');
 });
 
-test('as in PostgreSQL, pg_rewind does nothing if two different timelines have the same number', () => {
+test('as in PostgreSQL, pg_rewind misses a divergence if both servers use the same timeline number', () => {
   assert.equal(rewound('a2b', 'a2c'), 'a2b');
 });

@@ -15,7 +15,7 @@ export interface Faults {
   readonly cut: boolean;
   /** How many writes to etcd can be unanswered at the same time. Such a write may still take effect later. */
   readonly doubt: number;
-  /** `pgcm supervise` freezes in the middle of a change. A new process takes over, and later the old one continues. */
+  /** `pgcm supervise` freezes in the middle of its work. A new process takes over, and later the old one wakes up. */
   readonly successor: boolean;
   /** There is no fencing, so the cluster manager may promote a member while the old primary is still running. */
   readonly unfenced: boolean;
@@ -42,11 +42,11 @@ export const noFaults: Faults = {
 
 export interface Bounds {
   readonly members: number;
-  /** sync-standbys: the maximum number of synchronous standbys. */
+  /** The maximum number of synchronous standbys (the option `sync-standbys`). */
   readonly standbys: number;
   /** The maximum total number of commits, across all clients. */
   readonly commits: number;
-  /** The highest timeline number. */
+  /** The highest timeline number that the search may reach. */
   readonly timelines: number;
   readonly strict: boolean;
   readonly faults: Faults;

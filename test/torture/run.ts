@@ -19,15 +19,15 @@ import { Writers } from './writers.js';
 
 const minuteMs = 60_000;
 /**
- * In case the test is killed, the clients exit by themselves: after the maximum duration of the run plus this margin.
+ * If the test is killed, its database clients exit by themselves, this many seconds after the run's time limit.
  */
 const spareSeconds = 1_200;
 const followMs = 250;
 const quickSwitchOnMs = 1_000;
 const minFaultsPerMinute = 6;
 /**
- * A run of at least this many minutes must include every kind of fault, unless `--opener` makes each storm (burst of
- * faults) start with the same kind.
+ * A run of at least this many minutes must include every kind of fault. Runs with `--opener` are exempt, because that
+ * option starts every storm (burst of faults) with the same fault.
  */
 const minutesForAll = 10;
 
@@ -122,7 +122,7 @@ class TortureRun {
     return minutes < maxExtension * this.options.minutes && this.#coverageViolations().length > 0;
   }
 
-  /** A run with too few faults proves nothing, so it counts as failed. */
+  /** Reports a violation if there were too few faults, or too few kinds of faults. Such a run proves nothing. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
     // Use the requested duration, not the elapsed time, so that extending the run does not raise the minimum.

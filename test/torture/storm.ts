@@ -84,8 +84,8 @@ export async function switchOn(
 }
 
 /**
- * Reconnects all hosts, frees full disks, and resumes frozen processes. This is needed because a fault is not undone on
- * schedule if its host is powered off at that moment.
+ * Undoes leftover faults: reconnects all hosts, frees up disk space, and resumes frozen processes. A fault is left over
+ * if its host was powered off when the fault was due to end.
  */
 export async function endLeftoverFaults(site: Site): Promise<void> {
   for (const { name, cable } of await site.hosts()) {

@@ -106,7 +106,7 @@ describe('pgcm adopt', () => {
     assert.equal(store.reading.kind, 'missing');
   });
 
-  it('refuses if it cannot prove that every other member is down', async () => {
+  it('with Pacemaker, refuses unless every other member is known to be down', async () => {
     const wrong: readonly (readonly [Partial<AdoptOptions>, Parameters<typeof member>[1], RegExp])[] = [
       [{}, { role: 'standby' }, /are down: pg02\./],
       [{}, { online: false, unclean: true }, /are down: pg02\./],

@@ -83,7 +83,7 @@ test('the milestones of a switchover are found in the logs', () => {
   });
 });
 
-test('the intervals cover the time from the first to the last milestone, even if one is missing', () => {
+test('the intervals cover the time from the first to the last milestone, even if some milestones are missing', () => {
   for (const one of [result, { ...result, daemons: [] }]) {
     const sum = [...intervals(milestonesOf(one)).values()].reduce((all, value) => all + value, 0);
     assert.ok(Math.abs(sum - 1_590) < 3, `the intervals must add up to 1590 ms, but add up to ${sum} ms`);
@@ -121,7 +121,7 @@ test('the log of pgcm supervise shows when Pacemaker was asked to move the prima
   assert.equal(moveIssuedAt(daemons, 'pg03'), undefined);
 });
 
-test('the progress lines of pgbench contain the number of transactions', () => {
+test('transaction counts are read from the progress lines of pgbench and added up', () => {
   assert.equal(
     readProgress('progress: 3.0 s, 199.9 tps, lat 2.5 ms stddev 0.8, 0 failed, lag 0.3 ms'),
     199.9,

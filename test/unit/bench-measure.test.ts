@@ -38,7 +38,7 @@ test('acknowledgements after the measured period do not extend the stall', () =>
   assert.deepEqual(longestGap([ack(10), ack(900)], { from: 0, to: 500 }), { from: 10, to: 500 });
 });
 
-test('only acknowledged statements count for the longest wait', () => {
+test('the longest wait is the duration of the slowest acknowledged statement', () => {
   assert.equal(longestWait([ack(10, { sent: 4 }), ack(90, { sent: 20 }), ack(91, { sent: 90 })]), 70);
   assert.equal(longestWait([]), 0);
 });
@@ -66,7 +66,7 @@ test('the histogram ignores timestamps outside the measured period', () => {
   assert.deepEqual(histogram([-1, 0, 99, 100, 250, 300], { from: 0, to: 300 }, 100), [2, 1, 1]);
 });
 
-test('the summary calculates the overhead per run, and adds up the errors and lost writes', () => {
+test('the summary reports the minimum, median and maximum times, and adds up the errors and in-doubt writes', () => {
   const run = (stall: number, manager: number): RunFigures => ({
     stall,
     manager,

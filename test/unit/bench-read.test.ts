@@ -42,7 +42,7 @@ test('lines that are not in the log format of pgcm are ignored', () => {
   }
 });
 
-test('the log of Patroni shows when Patroni was asked for a switchover', () => {
+test('the time of a switchover request is read from the Patroni log', () => {
   const log = [
     '2026-01-02 03:04:05,678 INFO: no action. I am (pg01), the leader with the lock',
     '2026-01-02 03:04:05,789 INFO: received switchover request with leader=pg01 candidate=pg02 scheduled_at=None',

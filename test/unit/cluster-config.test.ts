@@ -96,13 +96,13 @@ describe('cluster-config', () => {
       });
     });
 
-    it(`${tool}: gives the configured name to the clone, and a different name to the primitive`, async () => {
+    it(`${tool}: --pacemaker-resource names the clone resource, and the primitive inside it gets a different name`, async () => {
       const other = meaningOf(tool, await rendered(tool, { ...playground, 'pacemaker-resource': 'pgsql' }));
       assert.equal(other.resource, 'pgsql of pgsql-member');
     });
   }
 
-  it('crm: every comment is valid in XML, so that crmsh can store it', async () => {
+  it('crm: prints only comments that crmsh can store as XML comments', async () => {
     for (const switches of [[], ['--no-fencing']]) {
       const comments = (await rendered('crm', playground, switches))
         .split('\n')

@@ -8,7 +8,10 @@ import { eventually } from '../support/eventually.js';
 
 const view = viewOf(healthyTopology());
 
-/** The poller asks Pacemaker for the cluster state. Calling hint() can bring the next poll forward or delay it. */
+/**
+ * The poller asks Pacemaker for the cluster state. A hint tells it about an event, such as an upcoming switchover, so
+ * that it can bring the next poll forward or delay it.
+ */
 describe('the code that polls the cluster manager', () => {
   it('waits after a poll for at least as long as the poll took, even if clients are waiting', async () => {
     const looks: { began: number; ended: number }[] = [];
@@ -25,8 +28,8 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during a poll, so the next poll follows immediately. It also sets a 30 ms interval, but each
-    // later pause must still last as long as a poll takes, 60 ms.
+    // This hint arrives during a poll, so the next poll follows immediately. The hint also cuts the poll interval to 30
+    // ms. But a poll takes 60 ms, so all later polls must still be 60 ms apart.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
@@ -38,7 +41,7 @@ describe('the code that polls the cluster manager', () => {
       );
   });
 
-  it('does not poll while the primary moves, but polls again if the move takes longer than 2 s', async () => {
+  it('stops polling for 2 s when the primary is about to move', async () => {
     const done = new AbortController();
     const began: number[] = [];
     const poller = new ClusterPoller({ look: () => Promise.resolve(view), pollInterval: 100 });

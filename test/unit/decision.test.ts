@@ -30,7 +30,7 @@ describe('the primary address that pgcm publishes in etcd', () => {
     assert.equal(wantedPrimary(two, 'pg02', promoted).kind, 'keep');
   });
 
-  it('points to a newly promoted node once the old primary is demoted or cleanly offline', () => {
+  it('points to a newly promoted node once the old primary is demoted or known to be down', () => {
     const early = { kind: 'primary', name: 'pg02', early: true };
     assert.deepEqual(wantedPrimary(between({ role: 'standby' }), 'pg02', promoted), early);
     assert.deepEqual(wantedPrimary(between({ role: 'stopped' }), 'pg02', promoted), early);

@@ -88,7 +88,7 @@ describe('exec', () => {
     assert.deepEqual(said, ['done\n']);
   });
 
-  it('uses the given description instead of the arguments in its error messages', async () => {
+  it('shows the `what` option instead of the command line in error messages', async () => {
     const call = execOk('sh', ['-c', 'exit 1', 'password'], { ...usual, what: 'asking pg02' });
     await assert.rejects(call, (error: Error) => error.message.startsWith('asking pg02: exit status 1'));
   });

@@ -14,8 +14,8 @@ const file = join(folder, 'hold');
 
 /**
  * `npm run test:faults` blocks a step of a switchover until the test has killed or frozen a process. The step waits as
- * long as the file `hold` exists. It can wait before it starts (`begin`), before it gets the answer of a node
- * (`answer`), or after its work (`end`).
+ * long as the file `hold` exists. It can wait before it starts (`begin`), between sending a request to a node and
+ * getting the reply (`answer`), or after its work (`end`).
  */
 describe('a switchover step that is blocked by a test', () => {
   let done: string[] = [];
@@ -66,7 +66,7 @@ describe('a switchover step that is blocked by a test', () => {
     });
   }
 
-  it('ends when its signal is aborted, like any other step', async () => {
+  it('stops waiting when its AbortSignal fires', async () => {
     const stop = new AbortController();
     const ended = run('begin', stop.signal);
     await eventually(() => held === 1);

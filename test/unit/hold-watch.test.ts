@@ -48,9 +48,9 @@ class FakePauses {
 }
 
 /**
- * The proxy probes the route (the published address of the primary) to see whether the primary accepts clients. If it
- * does not, the proxy pauses its clients. This pause is called a hold. The proxy can also close PgBouncer's connections
- * to a lost primary. `cuts` records each time it does so.
+ * The proxy probes the primary at its published address (the route). If the primary accepts no clients, the proxy
+ * pauses PgBouncer. This pause is called a hold. The proxy can also close PgBouncer's connections to a lost primary.
+ * `cuts` records each time it does so.
  */
 describe('a proxy that watches for the loss of the primary', () => {
   let pauses: FakePauses;
@@ -137,7 +137,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   for (const kind of ['gone', 'silent', 'rejects', 'read-only'] as const) {
-    it(`holds clients after the probe result ${kind}, and does not wait for open transactions`, async () => {
+    it(`holds clients if the probe result is "${kind}", without waiting for open transactions`, async () => {
       findings.set(old, { kind, why: 'so it is' });
       await eventually(isHeld);
       assert.equal(pauses.orders[0]?.timeout, 'none');
@@ -162,7 +162,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(cuts, []);
   });
 
-  it('closes the connections to the primary after two unanswered probes, and only once', async () => {
+  it('closes the connections to the primary after the second unanswered probe, but not again after later ones', async () => {
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     await asksAgain(4);
@@ -198,7 +198,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   for (const reason of ['request:1', 'api'] as const) {
     it(`keeps connections in a switchover, but closes them in a later failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
-      // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second one
+      // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second switchover
       // begins.
       if (reason !== 'api') findings.set(next, 'hangs');
       for (const [address, revision] of [
@@ -335,7 +335,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     );
   });
 
-  it('does not hold clients that have waited longer than hold-timeout in a switchover', async () => {
+  it('starts no hold if a failed switchover has already paused the clients for longer than hold-timeout', async () => {
     await restart(50);
     pause.set({ kind: 'paused', request: '1' });
     findings.set(old, { kind: 'gone', why: 'refused' });
@@ -430,7 +430,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       { kind: 'accepts' },
       { kind: 'accepts', trouble: 'password authentication failed' },
     ] as const satisfies readonly ProbeFinding[]) {
-      it(`can hold clients as soon as one address has answered a probe: ${JSON.stringify(answer)}`, async () => {
+      it(`once any address has answered a probe, a later failed probe starts a hold. Answer: ${JSON.stringify(answer)}`, async () => {
         findings.set(next, answer);
         routed(next, 2n);
         await eventually(() => log.of(events.probeRecovered).length === 1);

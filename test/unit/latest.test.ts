@@ -75,7 +75,7 @@ describe('anyChanged', () => {
 });
 
 describe('WakeUp', () => {
-  it('remembers a wake-up for the next wait, unless it was cleared', async () => {
+  it('a wake-up sent before a wait ends that wait at once, unless clear() was called in between', async () => {
     const { signal } = new AbortController();
     const wakeUp = new WakeUp();
     const waits = [

@@ -46,7 +46,7 @@ describe('the log', () => {
     assert.deepEqual([id, part], ['y', 'b']);
   });
 
-  it('includes the name of the cluster manager in an event name only if the event concerns that manager', () => {
+  it('puts the name of the cluster manager into the names of its events, and leaves other events alone', () => {
     const { lines, log } = capture('json');
     let manager: string | undefined;
     const named = managerLog(log, () => manager).with({ id: 'x' });
@@ -86,5 +86,5 @@ describe('logfmt', () => {
     );
   });
 
-  it('accepts values of any type', () => assert.equal(toLogfmt('text'), 'text'));
+  it('returns a plain string unchanged', () => assert.equal(toLogfmt('text'), 'text'));
 });

@@ -31,7 +31,7 @@ describe('the documentation of the metrics', () => {
       assert.equal(
         name.endsWith('_total'),
         type === 'counter',
-        `only the names of counters end with _total: ${name}`,
+        `${name} must end with _total if and only if it is a counter`,
       );
       assert.match(help, /^\S.*\.$/, `the help text of ${name} must be a sentence with a full stop`);
       assert.doesNotMatch(name, /_(ms|mb|milliseconds)\b/);

@@ -44,7 +44,7 @@ describe('asking the other members for the newest record', () => {
 });
 
 describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {
-  it('the answer is part of the status report of the primary, and expires with that report', () => {
+  it('the primary answers in its status report, and the answer expires with that report', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

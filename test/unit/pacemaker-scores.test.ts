@@ -71,7 +71,7 @@ describe('the initial record, which a new cluster writes to etcd', () => {
     return { why, entitled: reading.kind === 'record' ? [...reading.record.entitled.keys()] : [] };
   };
 
-  it('names only the member with the most WAL; in a tie, the first name in alphabetical order wins', async () => {
+  it('lists only the member with the newest WAL; ties are broken alphabetically', async () => {
     const newer = { pg01: { position: 9n }, pg02: { timeline: 3 }, pg03: {} };
     assert.deepEqual((await create(newer, 'pg02')).entitled, ['pg02']);
     assert.deepEqual((await create(newer, 'pg01')).entitled, []);
@@ -93,7 +93,7 @@ describe('the initial record, which a new cluster writes to etcd', () => {
   });
 });
 
-it('the resource parameters are parsed from a request of the resource agent, even if a value contains "="', () => {
+it('a request from the resource agent is parsed correctly, even if a parameter value contains "="', () => {
   const lines = ['OCF_RESOURCE_INSTANCE=pgsql:0', 'OCF_RESKEY_conninfo_opt=sslmode=require a=b'];
   const meta = [
     'OCF_RESKEY_CRM_meta_on_node=pg01',

@@ -149,7 +149,7 @@ describe('Patroni', () => {
       await manager.look(never);
     });
 
-    it('two concurrent switchover() calls send the leader a single request for an immediate switchover', async () => {
+    it('two concurrent switchover() calls send the leader only one request, scheduled for now', async () => {
       const before = Date.now();
       await Promise.all([manager.switchover('pg02', id, never), manager.switchover('pg02', id, never)]);
       const [request, ...others] = fake.changes;
@@ -215,7 +215,7 @@ describe('Patroni', () => {
     });
 
     describe('while Patroni runs its checkpoint and the old primary still accepts writes', () => {
-      /** Call this to let Patroni finish its checkpoint. It is assigned when Patroni begins the switchover. */
+      /** Call this to let Patroni finish its checkpoint. `end` is undefined until Patroni begins the switchover. */
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
@@ -253,7 +253,7 @@ describe('Patroni', () => {
           end?.();
         }));
 
-      it('without a new primary, cancelSwitchover() waits until Patroni has dropped the request', () =>
+      it('if no standby is promoted, cancelSwitchover() waits until Patroni has dropped the request', () =>
         withdrawnAfter(() => end?.()));
 
       it('cancelSwitchover() waits while the old primary is unreachable, because Patroni may still switch over', async () => {
@@ -266,7 +266,7 @@ describe('Patroni', () => {
         const looks = (): number => fake.reads.get('pg01 /cluster') ?? 0;
         const before = looks();
         const moving = other.switchover('pg02', id, never);
-        // After more than four reads, `other` has certainly seen the request.
+        // After more than four requests for /cluster, `other` has certainly seen the scheduled switchover.
         await eventually(() => looks() > before + 4);
         fake.promote('pg02');
         end?.();
@@ -276,7 +276,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('never sends clients to localhost; sends no password over http if all patroni-urls use https', async () => {
+  it('rejects localhost as the address of a member; sends no password over http if all patroni-urls use https', async () => {
     fake.member('pg02').host = 'localhost';
     const view = await manager.look(never);
     assert.throws(() => addressOf(view, 'pg02'), /localhost has only the address .*write an IP address/);

@@ -209,7 +209,7 @@ describe('the PostgreSQL monitor', () => {
     assert.equal(await interrupted, 'aborted');
   });
 
-  it('checks only the recovery status as long as the role stays the same', async () => {
+  it('skips the full probe while the server remains a standby', async () => {
     await becomes(standby(1));
     const { probed } = postgres;
     await becomes(standby(1));

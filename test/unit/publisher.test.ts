@@ -145,8 +145,8 @@ describe('the publisher of the route', () => {
   });
 
   /**
-   * pg01 was demoted, and pg02 is about to be promoted. After a call to hold(), requests for a view block until
-   * release() is called.
+   * Starts the publisher on pg02, which is about to be promoted. pg01 is already demoted. After a call to hold(),
+   * requests for a view block until release() is called.
    */
   async function expectingPromotion(): Promise<{ hold: () => void; release: () => void }> {
     routes.put('10.77.0.11');
@@ -226,7 +226,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('does not treat a view from before a promotion as proof that the cluster manager has seen the promotion', async () => {
+  it('does not conclude from a stale view that the cluster manager has seen a promotion', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -263,7 +263,7 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks > looks + 2, { limit: 2_000 });
   });
 
-  it('does not use fast polling if the entitlement record will show the promotion', async () => {
+  it('does not poll faster before a promotion if there is an entitlement record', async () => {
     pollInterval = 600_000;
     record.exists = true;
     start('pg02');
@@ -277,7 +277,7 @@ describe('the publisher of the route', () => {
 
   it('does not let a stale view overwrite a newer route', async () => {
     routes.put('10.77.0.11');
-    // The first view is requested before pg02 is promoted and published, and arrives after that.
+    // The first view is stale: it names pg03 as the primary, but the route changes to pg02 before the view arrives.
     const late = healthyTopology();
     manager.topology = { ...late, primary: { kind: 'one', name: 'pg03' } };
     manager.see = () => {

@@ -14,7 +14,7 @@ const next = (primary: string, parts: Partial<PublishedTopology>): PublishedTopo
   topologyOf(primary, { systemIdentifier: '900', timeline: 3, ...parts });
 
 /** A topology is the published state of the cluster: the primary, its timeline and all members. */
-describe('what may replace a published topology', () => {
+describe('replacing the published topology', () => {
   for (const [what, view, over, why] of [
     ['any topology if none is published', next('pg01', { timeline: 1 }), undefined, undefined],
     ['the same topology again', published, published, undefined],

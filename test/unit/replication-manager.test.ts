@@ -106,7 +106,7 @@ describe('the replication manager', () => {
     await stays(() => primary.sessions === 0, 300);
   });
 
-  it('calls onConfirmed exactly once when the record names this node as the primary and has no claim', async () => {
+  it('calls onConfirmed once for each confirmation (the record names this node as primary, and has no claim)', async () => {
     let told = 0;
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
@@ -171,7 +171,7 @@ describe('the replication manager', () => {
     assert.ok(store.written.every(({ entitled }) => !entitled.has('pg02')));
   });
 
-  it('verifies in a new session that a standby is gone, then removes the standby from the record, then from the list', async () => {
+  it('removes a lost standby in this order: recheck in a new session, write the record, change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -307,7 +307,7 @@ describe('the replication manager', () => {
     assert.equal(store.late?.(), false, 'the late write must not change the record');
   });
 
-  it('continues if etcd has applied a write, but its answer was lost', async () => {
+  it('continues after a write that etcd applied but never answered', async () => {
     store.put(confirmed);
     store.fates.push('doubt-made');
     primary.comes('pg02');
@@ -383,7 +383,7 @@ describe('the replication manager', () => {
     assert.ok(!did.includes('lock'));
   });
 
-  it('stops when the record names another primary, and does not change the list', async () => {
+  it('stops managing standbys, without changing the list, when the record names another primary', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     const manager = manage();

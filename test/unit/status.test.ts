@@ -231,13 +231,13 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('takes the time of the last primary change from the switchover history if etcd has no topology', async () => {
+  it('uses the switchover history to tell when the primary last changed, if the topology key is missing in etcd', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
       (await look()).route?.since,
       undefined,
-      'the time must be undefined, because the last switchover did not move the primary to the published address',
+      'route.since must be undefined, because the route does not point to the target of the last successful switchover',
     );
     routes.put('10.77.0.12');
     assert.equal((await look()).route?.since, '2026-01-01T00:00:03.000Z');
@@ -334,12 +334,12 @@ describe('the section "Wrong" of the status', () => {
       /^proxy app01: this proxy sends clients to 10\.77\.0\.11 \(revision 1\), but the published primary is 10\.77\.0\.11 \(revision 2\)/,
     ],
     [
-      'a proxy whose clients wait, because it finds no primary',
+      'a proxy that finds no primary and holds its clients',
       () => proxies.put(proxyOf('app01', { hold: { kind: 'held', why: 'nothing listens at 10.77.0.11' } })),
       /^proxy app01: the clients of this proxy wait, .* no primary: nothing listens at 10\.77\.0\.11 \(start a primary/,
     ],
     [
-      'a proxy whose clients get errors, because it has found no primary within hold-timeout',
+      'a proxy whose clients get errors after waiting longer than hold-timeout for a primary',
       () => proxies.put(proxyOf('app01', { hold: { kind: 'over', why: 'nothing listens at 10.77.0.11' } })),
       /^proxy app01: the clients of this proxy get errors.*hold-timeout: nothing listens .* \(start a primary/,
     ],
@@ -424,7 +424,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual([isWell(status), status.members.length], [false, 3]);
   });
 
-  it('lists only what could not be read from etcd, if etcd is down but the nodes answer', async () => {
+  it('lists all failed etcd reads in one entry if etcd is down', async () => {
     const failure = new PgcmError('unavailable', 'etcd: no member answers');
     for (const store of [routes, lock, requests, proxies, history]) store.failure = failure;
     const status = await look();
@@ -448,12 +448,12 @@ describe('the section "Not known" of the status', () => {
     assert.match(statusText(await look()), /^Lock {5}not known$/m);
   });
 
-  it('includes what a node itself could not find out', async () => {
+  it('includes the errors that a node hit while inspecting itself', async () => {
     nodes['pg03'] = inspectionOf('pg03', { problems: ['pacemaker: crm_mon: not found'], manager: undefined });
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('is not used to report an interruption (SIGINT): the command fails instead', async () => {
+  it('is not printed after SIGINT, because the whole command fails', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });

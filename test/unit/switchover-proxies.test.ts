@@ -89,7 +89,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.ok(!order(cluster).includes('migrate'));
   });
 
-  it('does not move the primary if a proxy has exited, which ends the pause for its clients', async () => {
+  it('does not move the primary if a proxy exits during the pause', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       await new Promise((resolve) => setTimeout(resolve, 20));
@@ -114,7 +114,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
   });
 
-  it('if a node has no proxy, repeats the pause before the move, in case `pgcm supervise` restarted', async () => {
+  it('sends a second pause request to nodes that have no proxy, in case `pgcm supervise` has restarted', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {
@@ -155,7 +155,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('if a node has a proxy, pauses the node through that proxy and not through `pgcm supervise`', async () => {
+  it('if a node has a proxy, sends the pause request to that proxy instead of `pgcm supervise`', async () => {
     const cluster = new FakeCluster();
     cluster.join('pg03-proxy');
     cluster.inspections.set('pg03', (found) => ({ ...found, proxy: 'pg03-proxy' }));

@@ -80,7 +80,7 @@ describe('a switchover in which any supervise process can act for the whole clus
     assert.deepEqual(resumed(), ['10.77.0.11']);
   });
 
-  it('clients do not continue on the old primary while the cluster manager may still move the primary', async () => {
+  it('clients stay paused while the cluster manager might still move the primary', async () => {
     cluster.onMove = () => undefined;
     cluster.faults.set('unmigrate', () =>
       Promise.reject(new PgcmError('conflict', 'Patroni has not decided')),

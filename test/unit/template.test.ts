@@ -11,8 +11,8 @@ import { viewAt } from '../fakes/views.js';
 const render = (text: string, host = '10.0.0.1'): string => compileTemplate(text, 'ini').render(viewAt(host));
 
 /**
- * Compiles an invalid template, and returns the position and reason of the error. Asserts that the error names the
- * file.
+ * Compiles an invalid template, and returns the position and reason of the error. Asserts that the message starts with
+ * the path of the template.
  */
 function mistake(text: string): { at: string; why: string } {
   try {
@@ -30,7 +30,7 @@ function mistake(text: string): { at: string; why: string } {
 }
 
 describe('a template', () => {
-  it('replaces each supported form of the placeholder with the address', () => {
+  it('replaces each supported form of the Host placeholder with the address of the primary', () => {
     for (const form of [
       '{{.Host}}',
       '{{ .Host }}',
@@ -138,7 +138,7 @@ describe('a template', () => {
       /Cluster may/,
     ],
     [
-      'a member in place of its address',
+      'a placeholder that prints a whole member object',
       '{{Host}}{{#if Sync}}{{Sync}}{{/if}}',
       '1:23',
       /is an object: use Sync.Name/,
@@ -158,7 +158,7 @@ describe('a template', () => {
     ['a string literal', '{{"Host"}}', '1:1', /does not support the expression/],
     ['a number', '{{1}}', '1:1', /write a name/],
     ['an unknown block', '{{#with Host}}{{/with}}', '1:1', /no block "with"/],
-    ['a block with the name of a value', '{{#Host}}{{/Host}}', '1:1', /no block "Host"/],
+    ['a value used as a block, as in {{#Host}}', '{{#Host}}{{/Host}}', '1:1', /no block "Host"/],
     ['#each over a string', '{{#each Host}}{{/each}}', '1:9', /Host is not a list/],
     ['a partial', 'x\n {{> other}}', '2:2', /partials/],
     ['an unclosed block', '{{Host}}\n{{#if Host}}\nx\n', '4:1', /is not closed/],

@@ -81,7 +81,7 @@ describe('the publisher of the topology', () => {
   const see = (wanted: Wanted, topology: Topology = healthyTopology()): void =>
     publisher.observe({ topology, wanted });
 
-  it('on the primary, publishes the topology once, and after that only when it changes', async () => {
+  it('on the primary, publishes the topology and rewrites it only when it changes', async () => {
     see(primary('pg01'));
     await eventually(() => topologies.current !== undefined);
     const view = topologies.current;

@@ -45,7 +45,7 @@ describe('signs of trouble with the primary', () => {
     await running;
   });
 
-  /** Waits until each PgBouncer was checked `times` more times. */
+  /** Waits for the given number of further SHOW POOLS queries on each PgBouncer. */
   const looks = async (times = 3): Promise<void> => {
     const before = bouncers[1].count('SHOW POOLS');
     await eventually(() => bouncers[1].count('SHOW POOLS') >= before + times);
@@ -76,7 +76,7 @@ describe('signs of trouble with the primary', () => {
   for (const [what, row] of [
     ['waiting clients of a pool that has a server connection', pool('app', 5, 1)],
     ['an idle pool with zero server connections', pool('app', 0, 0)],
-    ['clients of a database that does not point to the primary', pool('reports', 5, 0)],
+    ['waiting clients of a PgBouncer database that does not point to the primary', pool('reports', 5, 0)],
   ] as const) {
     it(`do not include ${what}`, async () => {
       bouncers[0].waiting = [row];
@@ -85,7 +85,7 @@ describe('signs of trouble with the primary', () => {
     });
   }
 
-  it('include clients of any database if all databases point to the primary', async () => {
+  it('include waiting clients of any database if all PgBouncer databases point to the primary', async () => {
     follows = 'all';
     bouncers[0].waiting = [pool('reports', 5, 0)];
     await eventually(() => suspicions > 0);

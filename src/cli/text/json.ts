@@ -83,12 +83,10 @@ export const clusterStatus = new JsonRecord(
     })
       .optional()
       .meta({ description: 'The failover lock. Missing if nobody holds it, or if not known.' }),
-    request: pauseRequest.schema
-      .optional()
-      .meta({
-        description:
-          'The request to the proxies to pause their clients. Missing if there is none, or if not known.',
-      }),
+    request: pauseRequest.schema.optional().meta({
+      description:
+        'The request to the proxies to pause their clients. Missing if there is none, or if not known.',
+    }),
     moves: list(
       text(128, ''),
       100,

@@ -42,7 +42,7 @@ const CALM_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** If a promotion takes longer than this, this member reports in etcd that it is being promoted. */
+/** How long a promotion runs before the status "this member is being promoted" is reported in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
 /** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
@@ -116,7 +116,7 @@ export class ControlLoop implements Service {
     this.#options.director?.onReport(local, doing, this.#problem);
   }
 
-  /** Connects to PostgreSQL ahead of time, so that clients need not wait for these logins during a promotion. */
+  /** Opens the PostgreSQL connections that a promotion needs in advance, so that the promotion is faster. */
   #prepareForPromotion(): void {
     this.#options.server.keepReady();
     this.#options.promotion.replication.keepReady();
@@ -155,7 +155,8 @@ export class ControlLoop implements Service {
     const successors = [...(record?.entitled.keys() ?? [])].filter(
       (name) => name !== member && shared.report(name)?.state === 'standby',
     );
-    // If this old primary started as a standby now, its clients would reconnect to it, and get errors for their writes.
+    // A stopped primary waits for its successor before it restarts as a standby. Otherwise its clients would reconnect
+    // to it, and their writes would fail.
     const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {
@@ -205,7 +206,10 @@ export class ControlLoop implements Service {
     }
   }
 
-  /** Reports the promotion in etcd only if it takes long, because each report wakes the loops of all members. */
+  /**
+   * Promotes this member. Only a slow promotion gets a status report in etcd, because each report wakes the control
+   * loops of all members.
+   */
   async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<Promoted> {
     const { promotion, onReport } = this.#options;
     const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);

@@ -37,14 +37,20 @@ export interface View {
    * `isolation-timeout`, and at least one promotable standby is not streaming from this primary.
    */
   readonly isCutOff: boolean;
-  /** The state of the primary according to this member. `works`: it accepts writes on the timeline in the record. */
+  /**
+   * The state of the primary as this member sees it. `works` means that the primary accepts writes, and is on the
+   * timeline that the record names.
+   */
   readonly primary: 'works' | 'lost' | 'unknown';
   /**
    * The replication state of a standby. `differs`: it has WAL that the primary never had. `elsewhere`: it is configured
    * to stream from a member that is not the primary. `fits`: neither is the case.
    */
   readonly stream: 'fits' | 'elsewhere' | 'differs';
-  /** The record says that this member has every acknowledged commit, and PostgreSQL was started by pgcm. */
+  /**
+   * The record lists this standby as promotable, and the standby has reached the WAL position given there. Also, its
+   * PostgreSQL was started by pgcm.
+   */
   readonly isPromotable: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
   readonly isClaimed: boolean;
@@ -195,7 +201,10 @@ export const decisions = [
 
 export type DecisionName = (typeof decisions)[number]['name'];
 
-/** @param table test/model passes a table with one row removed, to show which failure this row prevents. */
+/**
+ * Returns the first row of `table` that matches `view`. The tests in test/model pass a table with one row removed, to
+ * show which failure that row prevents.
+ */
 export function decide(view: View, table: readonly Decision[] = decisions): Decision {
   const decision = table.find(({ when }) => applies(when, view));
   if (decision === undefined) throw new RangeError('the last row must apply to every view');

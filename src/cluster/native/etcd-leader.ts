@@ -20,9 +20,9 @@ export interface EtcdLeaderOptions {
 const INTERVAL: Milliseconds = 5_000;
 
 /**
- * Keeps the etcd leader off the PostgreSQL primary's host. If both were lost together, pgcm could not promote a standby
- * until etcd had elected a new leader. pgcm also avoids sending its requests to the etcd member on that host, because
- * that etcd member would go down with the primary.
+ * Keeps the etcd leader off the PostgreSQL primary's host. Otherwise, if that host failed, pgcm would have to wait for
+ * an etcd election before it could promote a standby. pgcm also avoids sending its requests to the etcd member on that
+ * host, because that etcd member would go down with the primary.
  */
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';

@@ -21,8 +21,8 @@ export interface PromotionOptions {
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
   /**
-   * Returns the newest version of the entitlement record that each reachable member (including this one) has seen. That
-   * record in etcd names the primary and the members that may be promoted.
+   * For each reachable member (including this one), returns the newest version of the entitlement record that it has
+   * seen. The record is stored in etcd, and names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
   /** The record as this member has last seen it. */
@@ -53,7 +53,7 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
  * 2. Promote PostgreSQL to this timeline. A special value of synchronous_standby_names, the barrier, blocks commits.
  * 3. Confirm the promotion in the record. The record then lists only this member as promotable.
- * 4. Remove the barrier.
+ * 4. Remove the barrier. With sync-mode=strict, it stays until a standby is streaming.
  *
  * If the promotion cannot be confirmed, PostgreSQL is stopped. This loses no acknowledged commit, because all commits
  * since the promotion were still waiting.
@@ -120,7 +120,7 @@ async function lockedSession(
   }
 }
 
-/** Like Promise.all, but closes the session if the claim fails. */
+/** Like Promise.all, but closes the session if `other` rejects. */
 async function both<T>(
   session: Promise<ReplicationSession>,
   other: Promise<T>,
@@ -244,7 +244,7 @@ async function confirm(
     const reading = await attempt(() => store.read(signal));
     if (reading === undefined) continue;
     ({ record, revision } = requireRecord(reading));
-    // An earlier attempt was applied, although its answer was lost.
+    // An earlier write succeeded, but etcd's response was lost.
     if (record.primary === member && record.timeline === timeline) {
       onWritten(reading);
       return;

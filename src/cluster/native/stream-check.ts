@@ -14,7 +14,7 @@ export interface StreamCheckOptions {
   readonly onCompared: () => void;
 }
 
-/** The grace period for a standby to start streaming after it connects, or after its primary is promoted. */
+/** The grace period for a standby to start streaming. After this time, pgcm compares it with the primary. */
 const STREAMS_SOON: Milliseconds = 1_000;
 const COMPARE_EVERY: Milliseconds = 3_000;
 

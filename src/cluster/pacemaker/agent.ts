@@ -51,7 +51,7 @@ export class Agent {
       access(file).then(
         () => true,
         // If pgcm has no access to the folder, it assumes that the file exists. Then `rejoin` tries to delete the file,
-        // and its error says what is wrong.
+        // and reports why it cannot.
         (error: unknown) => !(error instanceof Error && 'code' in error && error.code === 'ENOENT'),
       ),
     );

@@ -20,8 +20,8 @@ export interface Report extends LocalView {
 
 /**
  * The answer to Pacemaker's `monitor` action, which asks for the state of PostgreSQL.
- * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, Pacemaker is not
- * told that PostgreSQL is down.
+ * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, a stopped PostgreSQL
+ * is reported as running, or as failed if `problem` is set.
  */
 export function answerOf(
   { state, timeline, problem }: Report,

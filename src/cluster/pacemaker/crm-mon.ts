@@ -214,7 +214,8 @@ export function topologyOf(
 }
 
 /**
- * Pacemaker 2.1 renamed the roles Master and Slave to Promoted and Unpromoted. Some builds still print the old names.
+ * Derives a node's role from the clone instances on that node. Pacemaker 2.1 renamed the roles Master and Slave to
+ * Promoted and Unpromoted. Some builds still print the old names.
  */
 function roleOf(instances: readonly MonInstance[]): Role {
   const roles = instances.filter((i) => i['@active']).map((i) => i['@role']);
@@ -224,9 +225,9 @@ function roleOf(instances: readonly MonInstance[]): Role {
 }
 
 /**
- * The resource agent sets the attribute `<primitive>-data-status` on each node: LATEST on the primary, and
- * STREAMING|SYNC, STREAMING|POTENTIAL, STREAMING|ASYNC or DISCONNECT on a standby. `<primitive>` is the name of the
- * resource, such as `pgsql`.
+ * Reads a node's sync state from its attribute `<primitive>-data-status`. The resource agent sets it to LATEST on the
+ * primary, and to STREAMING|SYNC, STREAMING|POTENTIAL, STREAMING|ASYNC or DISCONNECT on a standby. `<primitive>` is the
+ * name of the resource inside the clone, such as `pgsql`.
  */
 function syncStateOf(of: MonAttributes | undefined, instances: readonly MonInstance[]): SyncState {
   const names = new Set(instances.map((i) => `${primitiveOf(i)}-data-status`));

@@ -49,8 +49,9 @@ export interface Situation {
 }
 
 /**
- * Decides what pgcm does with PostgreSQL between the actions that Pacemaker requests. pgcm always retries an
- * interrupted base backup. The resource parameters `rewind` and `rebuild` say which other repairs are allowed.
+ * Decides what pgcm does with PostgreSQL on its own, apart from the actions that Pacemaker requests. pgcm always
+ * retries an interrupted base backup. The resource parameters `rewind` and `rebuild` say which other repairs are
+ * allowed.
  */
 export function decideUnderPacemaker(situation: Situation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;
@@ -71,7 +72,7 @@ export function decideUnderPacemaker(situation: Situation): Decision {
   };
 }
 
-/** The values that Pacemaker's own agents understand as true. */
+/** Whether a resource parameter means true. Accepts the spellings that Pacemaker's stock agents accept. */
 function isOn(value: string): boolean {
   return /^(yes|true|1|on|ja)$/i.test(value);
 }

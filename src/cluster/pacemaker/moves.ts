@@ -16,7 +16,8 @@ const PREFIX = 'pgcm-move-';
 const LIFETIME: Milliseconds = 10 * 60_000;
 
 /**
- * How long pgcm waits for a deleted constraint to disappear on this node. A deletion does not reach all nodes at once.
+ * How long pgcm waits for a deleted constraint to disappear on this node. Pacemaker takes a moment to replicate the
+ * deletion.
  */
 const GONE_WITHIN: Milliseconds = 1_000;
 const LOOK_AGAIN: Milliseconds = 50;
@@ -41,7 +42,7 @@ export class Moves {
   async ask(member: string, switchover: string, signal: AbortSignal): Promise<void> {
     const xml = moveXml(this.#resource, member, switchover, new Date(Date.now() + LIFETIME));
     if ((await this.#tools.addConstraint(xml, signal)) === 'added') return;
-    // The constraint exists already. Perhaps an earlier attempt of this switchover succeeded, but its answer was lost.
+    // The constraint exists already. Perhaps an earlier attempt to add it succeeded, but the response was lost.
     const [there] = (await this.constraints(signal)).filter((c) => c.id === PREFIX + switchover);
     const to = there?.preferences[0]?.node;
     if (to === member) return;

@@ -26,7 +26,7 @@ export interface OwnAgentParts extends NativeOptions {
 /**
  * Sets pgcm up for the resource agent ocf:pgcm:postgresql. Pacemaker decides when to start, stop or promote PostgreSQL.
  * pgcm performs these actions with the same code that it uses in a native cluster.
- * @throws PgcmError `usage` if cluster-members does not contain this member
+ * @throws PgcmError with the code `usage` if the option cluster-members does not list this member
  */
 export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentParts): Native {
   const { self, record: store, log } = parts;

@@ -174,10 +174,9 @@ export class Pacemaker implements ClusterManager {
 
   /**
    * Restarts the old primary on this node as a standby. The agent ocf:heartbeat:pgsql refuses to start a demoted
-   * primary until the agent's lock file is removed. Some time after the new primary was promoted, a periodic check
-   * finds that the old primary is down, and Pacemaker records a failure. `crm_resource --cleanup` must clear that
-   * failure, and has no effect if it runs too early. So `rejoin` waits until Pacemaker shows that the old primary is
-   * down.
+   * primary until the agent's lock file is removed. Also, Pacemaker records a failure when its next monitor operation
+   * finds the old primary down. `rejoin` clears that failure with `crm_resource --cleanup`, so it first waits until
+   * Pacemaker shows the old primary as down.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);

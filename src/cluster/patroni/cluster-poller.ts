@@ -11,8 +11,8 @@ export interface ClusterPollerOptions {
 }
 
 /**
- * How often pgcm reads the list of members, which rarely changes. Without a primary, pgcm reads the list more often,
- * because the list shows whether Patroni still has a leader.
+ * How often pgcm reads the list of members, which rarely changes. While the primary is lost, pgcm reads the list more
+ * often, because it shows whether a member still holds Patroni's leader lock.
  */
 const LIST_INTERVAL = { calm: 5_000, lost: 1_000 } as const;
 
@@ -43,7 +43,7 @@ export class ClusterPoller {
   readonly #askNow = new Latest(0);
   readonly #listNow = new Latest(0);
   #movingUntil: Milliseconds = 0;
-  /** The members between which the primary moves. During the move, only these members are polled more often. */
+  /** The members involved in the current switchover. Only these are polled at the MOVING interval. */
   #moving: readonly string[] = [];
   #hadPrimary = false;
   #lostAt: Milliseconds | undefined;

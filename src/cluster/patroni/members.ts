@@ -90,7 +90,7 @@ export class Members {
   async list(signal: AbortSignal): Promise<void> {
     const [cluster, settings] = await Promise.all([
       this.#askAny('/cluster', parseCluster, signal),
-      // Patroni does not send the settings while it has no connection to its DCS (such as etcd). Then pgcm keeps the
+      // Patroni does not send the settings while it has no connection to its DCS (such as etcd). In that case, keep the
       // last known settings.
       this.#askAny('/config', parseSettings, signal).catch(() => this.settings),
     ]);
@@ -173,7 +173,7 @@ export class Members {
     return { leads: status === 200, status: parseMemberStatus(body, `${url}/primary`) };
   }
 
-  /** @throws PgcmError `unavailable` if the member is not known, or has no REST API */
+  /** @throws PgcmError with the code `unavailable` if the member is unknown, or has no REST API */
   urlOf(member: string): string {
     const url = this.#listed(member)?.api_url;
     if (url !== undefined) return url.replace(/\/(patroni)?$/, '');
@@ -196,7 +196,7 @@ export class Members {
   /**
    * Builds a view of the cluster from the answers so far. Returns undefined if the primary is still unknown and some
    * answers are outstanding.
-   * @throws PgcmError `unavailable` if the leader does not answer
+   * @throws PgcmError with the code `unavailable` if Patroni's leader does not answer
    */
   view(): { readonly began: Milliseconds; readonly view: ClusterView } | undefined {
     const known = this.#known;
@@ -208,15 +208,15 @@ export class Members {
     }
     const topology = topologyOf({ ...known, news: this.#news });
     const { primary } = topology;
-    // With exactly one primary, the view takes its timestamp from that primary's answer. Otherwise it takes it from the
-    // oldest answer.
+    // With exactly one primary, the view is as old as that primary's answer. Otherwise it is as old as the oldest
+    // answer.
     const decisive = primary.kind === 'one' ? [this.#news.get(primary.name)] : [...this.#news.values()];
     const began = Math.min(...decisive.map((news) => news?.began ?? 0));
     return { began, view: { topology, addresses: this.#located } };
   }
 
   /**
-   * Asks the leader first. If the leader does not answer soon, also asks the other members.
+   * Fetches a page of the REST API from Patroni's leader. If the leader fails or is slow, also asks the other members.
    * @returns the first valid answer
    */
   async #askAny<T>(page: string, parse: (body: string, url: string) => T, signal: AbortSignal): Promise<T> {

@@ -24,7 +24,7 @@ import { Rest } from './rest.js';
 import { Switchovers } from './switchovers.js';
 import { isPrimary, lagOf, statusOf, topologyOf, type News } from './view.js';
 
-/** The options of pgcm that this cluster manager needs. */
+/** The options that tell pgcm how to talk to Patroni. */
 export interface PatroniConfig {
   readonly 'patroni-urls': readonly string[];
   readonly 'patroni-user': string;
@@ -36,7 +36,7 @@ export interface PatroniConfig {
   readonly 'patroni-timeout': Milliseconds;
 }
 
-/** State that the cluster-wide `Patroni` instance shares with the per-member instances. */
+/** State shared by the `Patroni` objects: `create()` returns one for the cluster, and `remote.on()` one per member. */
 interface Shared {
   readonly config: PatroniConfig;
   readonly tls: (signal: AbortSignal) => Promise<Certificates | undefined>;
@@ -55,7 +55,7 @@ export class Patroni implements ClusterManager {
   readonly maxSilence: Milliseconds;
   readonly remote: RemoteMembers;
   readonly #shared: Shared;
-  /** The name of the member that this instance handles, or '' for the cluster-wide instance. */
+  /** The name of the member that this object handles, or '' if it handles the whole cluster. */
   readonly #member: string;
 
   static create(config: PatroniConfig, log: Log): Patroni {
@@ -199,8 +199,8 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * With Patroni 3.0.2, a standby does not report whether it is streaming. In that case, pgcm looks for the standby in
-   * the list of walsenders that the primary reports.
+   * Whether the member is a streaming standby. Patroni 3.0.2 does not report `replication_state`, so the fallback is to
+   * look for the standby among the walsenders of all members.
    */
   #isReceiving(member: string, { role, replication_state: state }: MemberStatus): boolean {
     if (!isStandby(role)) return false;
@@ -230,7 +230,7 @@ export class Patroni implements ClusterManager {
 
 type Sender = NonNullable<MemberStatus['replication']>[number];
 
-/** @throws PgcmError `unavailable` if PostgreSQL does not run on this member */
+/** Returns the member's status. Throws if Patroni did not answer, or if PostgreSQL is not running there. */
 function runningOf(member: string, news: News): MemberStatus {
   if (news.kind === 'silent') throw news.error;
   const { status } = news;

@@ -83,9 +83,9 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
 
 /**
  * The etcd client that src/etcd/stores/ uses. Every call has a deadline. In this file, a "member" is an etcd server. If
- * one does not answer, the client tries another. The exception is a write that is not safe to retry. It is sent only
- * once, and fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`, `timed-out`,
- * `aborted` or `in-doubt`.
+ * one does not answer, the client tries another. However, a write that is not safe to retry is sent only once, and
+ * fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`, `timed-out`, `aborted`
+ * or `in-doubt`.
  */
 export class Etcd {
   readonly timeout: Milliseconds;
@@ -115,7 +115,7 @@ export class Etcd {
   }
 
   /**
-   * Like `read`, but reads that are requested at the same moment are sent to etcd in one call.
+   * Like `read`, but batches simultaneous reads into one etcd call.
    * @param timeout how long this caller waits; the combined call always uses `this.timeout`
    */
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
@@ -262,13 +262,13 @@ export class Etcd {
 
   /**
    * If the etcd member on this host is the leader, transfers the leadership to another member.
-   * @returns the name of the new leader
+   * @returns the name of the new leader, or undefined if the leadership was not transferred
    */
   async leadElsewhere(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
-    // Do not use `repeatable`, which treats any answer as proof that etcd works. A member answers this call even
-    // without quorum.
+    // A member answers this call even without quorum. So do not use `repeatable`, which would mistake the answer for
+    // proof that etcd works.
     return leadElsewhere(current, { signal, timeout: this.timeout });
   }
 

@@ -22,7 +22,7 @@ export class MemberFailure extends Error {
   }
 }
 
-/** etcd sends these messages when a token has expired, after a restart, and after authentication was enabled. */
+/** etcd's errors for a bad login token: it has expired, etcd was restarted, or authentication was just enabled. */
 const TOKEN = /invalid auth token|user name is empty|revision of auth store is old/;
 
 /** gRPC uses these messages for calls that it did not send. */

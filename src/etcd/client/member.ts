@@ -33,9 +33,9 @@ type UnaryMethod = (
 ) => grpc.ClientUnaryCall;
 
 /**
- * One etcd member. This class replaces the connection pool of the etcd3 library, which has three problems. Its circuit
- * breakers keep refusing calls after etcd has recovered from a total outage. It retries transactions that etcd may
- * already have applied. And its calls to a frozen member hang forever.
+ * The connection to one etcd member. This class replaces the connection pool of the etcd3 library, which has three
+ * problems. Its circuit breakers keep refusing calls after etcd has recovered from a total outage. It retries
+ * transactions that etcd may already have applied. And its calls to a frozen member hang forever.
  *
  * If a call gets no answer, the next call uses a new connection.
  */
@@ -70,7 +70,7 @@ export class Member {
     };
   }
 
-  /** `close` aborts this signal. */
+  /** A signal that is aborted when close() is called. */
   get closed(): AbortSignal {
     return this.#closed.signal;
   }
@@ -228,13 +228,13 @@ interface ExchangeLimits {
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
   readonly dialTimeout: Milliseconds;
-  /** The gRPC channel of the call. If it is given, it must be connected within `dialTimeout`. */
+  /** The gRPC channel of the call. If given, the call fails unless the channel connects within `dialTimeout`. */
   readonly channel?: grpc.Channel | undefined;
 }
 
 /**
- * Runs a call, and cancels it on a timeout or an abort. Does not use the deadlines of gRPC, because they depend on the
- * wall clock, which can jump. Also, gRPC has no deadline for connecting, which can take two minutes.
+ * Runs a call, and cancels it on a timeout or an abort. Uses its own timers, because gRPC deadlines depend on the wall
+ * clock, which can jump. Also, gRPC has no connect timeout, so a connection attempt can hang for two minutes.
  *
  * @throws MemberFailure
  */

@@ -34,7 +34,7 @@ export interface FollowOptions extends ReadOptions {
 
 export interface Followed {
   readonly kvs: readonly KeyValue[];
-  /** The etcd revision as of which `kvs` is current. */
+  /** `kvs` shows the keys as they were at this etcd revision. */
   readonly revision: Revision;
   /**
    * True if etcd was restored from a backup or recreated since the previous call to `onState`. The keys may then have
@@ -55,7 +55,8 @@ const REPEAT_LOG: Milliseconds = 60_000;
 /**
  * Follows one key, or all keys under a prefix. Calls `onState` with the initial state, and again after every change.
  * Changes in quick succession may be batched into one call. This function first reads the keys, and then watches them
- * from the next revision on. It also polls them. After a failure, it reads the keys again and opens a new watch.
+ * for later changes. In addition, it rereads them every `pollInterval`. After a failure, it reads the keys again and
+ * opens a new watch.
  *
  * Returns when the signal is aborted. etcd errors are logged, not thrown. Throws if `onState` throws, or if the etcd
  * client was closed (error code `aborted`).
@@ -123,8 +124,9 @@ class Follower {
     const onChanges = (changes: readonly Change[]): void => {
       if (stopped() || !this.#view.apply(changes) || due) return;
       due = true;
-      // Batch changes that arrive together, because hundreds of proxies may write at the same time. Report them even if
-      // this watch has just ended: they are already in `#view`, so the next read would see no change to report.
+      // Batch changes that arrive together, because hundreds of proxies may write at the same time. Report the batch
+      // even if this watch has just ended. The next read would not report these changes, because they are already in
+      // the cache (`#view`).
       setImmediate(() => {
         due = false;
         if (!signal.aborted) this.#report({ stop });
@@ -171,7 +173,7 @@ class Follower {
     }
   }
 
-  /** Reads the keys after every poll interval. @throws PgcmError when a read fails, but not when `stop` is aborted */
+  /** Reads the keys every `pollInterval` until `stop` is aborted. @throws PgcmError if a read fails */
   async #poll(stop: AbortController): Promise<undefined> {
     while ((await sleep(this.#options.pollInterval, stop.signal)) === 'elapsed') {
       this.#logOnceAMinute('info', events.pollStart, nameOf(this.#options.range));

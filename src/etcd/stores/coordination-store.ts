@@ -59,9 +59,11 @@ export const memberReport = new JsonRecord<MemberReport>(
           'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
       }),
     asks: count(
-      'When the host of the primary is unreachable, the member sends a liveness check through etcd. This is the sequence number of its last check, or 0 if it has sent none.',
+      'The sequence number of the last liveness check that the member sent, or 0 if it has sent none. A member that cannot reach the primary sends such a check through etcd.',
     ),
-    answers: count('The sequence number of the last liveness check that this primary has answered.'),
+    answers: count(
+      'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
+    ),
     doing: text(1_000, 'What the member is doing or waiting for.'),
   }),
 );
@@ -119,7 +121,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
       if (known !== undefined && known.host !== member.host) {
         throw new PgcmError(
           'conflict',
-          `the cluster already has a member named ${member.name}, at ${known.address}. Set another member-name on ` +
+          `the cluster already has a member named ${member.name}, at ${known.address}. Change member-name on ` +
             'one of the two hosts. If this host replaces the old host, keep the name, and remove the old member: ' +
             `etcdctl del ${key}`,
         );

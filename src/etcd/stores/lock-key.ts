@@ -7,9 +7,9 @@ import { count, id, JsonRecord, object, text } from './json-record.js';
 
 /**
  * Returns the etcd key with which a process requests the failover lock. This lock allows only one switchover at a time.
- * pgcm shares it with its predecessor pgsql-cluster-manager, so the keys follow the format of etcd's Go client (package
- * concurrency). Everybody who wants the lock writes the key `<prefix>/<lease in hexadecimal>`. The writer of the oldest
- * key holds the lock.
+ * pgcm's predecessor, pgsql-cluster-manager, takes the same lock with etcd's Go package `concurrency`, so pgcm uses the
+ * key format of that package. Each process that wants the lock writes the key `<prefix>/<lease in hexadecimal>`. The
+ * writer of the oldest key holds the lock.
  */
 export function lockKey(masterKey: string, lease: LeaseId): string {
   return `${lockPrefix(masterKey)}${lease.toString(16)}`;
@@ -63,7 +63,10 @@ export function describeHolder(owner: KeyValue): string {
   return `a switchover on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
 }
 
-/** Describes the holder for pgcm's own messages. Includes the etcd key, so that an administrator can inspect it. */
+/**
+ * Describes the holder in full, unlike `describeHolder`. Includes the etcd key, so that an administrator can inspect
+ * it.
+ */
 export function describeOwner(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
   const who =
@@ -73,7 +76,7 @@ export function describeOwner(owner: KeyValue): string {
   return `${who} (key ${quote(owner.key)}, created at revision ${owner.createRevision}, lease ${owner.lease.toString(16)})`;
 }
 
-/** @param keys all keys under `lockPrefix()`; the key of this switchover is no longer among them */
+/** Builds the error for a lost lock. `key` is the lost key, and `keys` are the remaining keys under `lockPrefix()`. */
 export function lockLostError(etcd: string, key: string, keys: readonly KeyValue[]): PgcmError {
   const owner = ownerOf(keys);
   const now =

@@ -41,8 +41,8 @@ export class EtcdLockView implements LockView {
     if (kv === undefined) return 'gone';
     const lease = kv.lease === 0n ? 'ended' : await this.#watchLease(kv.lease, signal);
     if (lease === 'renewed') return 'alive';
-    // The key has no lease, or its lease is no longer being renewed, so delete the key. If the lease has expired, etcd
-    // has already deleted the key.
+    // The key has no lease, or its lease is no longer being renewed, so delete the key. The transaction does nothing if
+    // etcd has already deleted the key because the lease expired.
     const compare = [{ key: lock.key, createRevision: lock.revision }];
     const then = [{ delete: lock.key }];
     const { succeeded } = await this.#etcd.repeatableTxn({ compare, then }, signal);
@@ -86,7 +86,10 @@ export class EtcdLockView implements LockView {
 /** If reading the lock takes longer than this, `verify` reads it again, because the holder may have changed since. */
 const FRESH: Milliseconds = 1_000;
 
-/** Checks whether the sender of a request may make this request now. That depends on who holds the failover lock. */
+/**
+ * Authorizes failover API requests that change the cluster. While a pgcm switchover holds the failover lock, only
+ * requests with its mandate (its id and the etcd revision of its lock) are accepted.
+ */
 export class EtcdMandateCheck implements MandateCheck {
   readonly #etcd: Pick<Etcd, 'name' | 'getPrefix'>;
   readonly #masterKey: string;

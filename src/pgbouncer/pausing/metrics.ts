@@ -12,7 +12,7 @@ export function pauseMetrics(
     gaugeBy(
       'reason',
       'pgcm_pause_active',
-      'Whether clients are paused by a switchover (reason=request), through the failover API (reason=api), or because the primary is lost (reason=hold).',
+      'Whether clients are paused, by reason: request (a switchover), api (a call to the failover API) or hold (the primary is lost).',
       () => pauseKinds.map((reason) => [reason, reasons().includes(reason)]),
     ),
     gauge(

@@ -34,8 +34,8 @@ export interface PauseExecutorOptions {
 const LOGIN_RETRY_RESTORED_AFTER: Milliseconds = 5_000;
 
 /**
- * When the primary is lost, `#holdAny` pauses the PgBouncers in parallel. Once the first is paused, it waits at most
- * this long for the others. `checkAll` pauses the slower ones later.
+ * When the primary is lost, `#holdAny` pauses the PgBouncers in parallel. Once the first is paused, `#holdAny` waits at
+ * most this long for the others. `checkAll` pauses the slower ones later.
  */
 const GRACE: Milliseconds = 500;
 
@@ -71,8 +71,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses every PgBouncer. If one PAUSE fails, the others are cancelled. The exception is `timeout: 'none'`, which
-   * pauses as many PgBouncers as possible.
+   * Pauses every PgBouncer. If one PAUSE fails, the others are cancelled. With `timeout: 'none'`, however, this method
+   * pauses as many PgBouncers as it can.
    */
   async pauseAll(
     { endsAt, ledBefore }: ActivePause,
@@ -94,9 +94,9 @@ export class PauseExecutor {
     }
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
-      // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. So
-      // clients are already waiting while PAUSE runs, and we cap the timeout at `endsAt`. The timeout message blames
-      // open transactions, which are the usual cause. A hanging PgBouncer causes the same message.
+      // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. Clients
+      // must not wait beyond `endsAt`, so PAUSE must time out by then. The error message blames open transactions,
+      // which are the usual cause of a timeout, but PgBouncer itself may also be hanging.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
         bouncer.pause(scope, within),
@@ -200,8 +200,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Shortens server_login_retry after a RELOAD. A login to the lost primary may have failed a moment ago. With the
-   * default value, PgBouncer would then wait 15 s before it tries the new address.
+   * Shortens server_login_retry after a RELOAD. This matters in a failover, when a login to the old primary has just
+   * failed. With the default value, PgBouncer would wait 15 s before it tries the new primary.
    */
   async shortenAfterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     await this.#logErrors(bouncer, (on) => this.#shorten(bouncer, on), signal);
@@ -233,7 +233,7 @@ export class PauseExecutor {
       this.#problems.settle(`pause of ${name}`);
       return;
     }
-    // This PAUSE needs no deadline, because `PauseManager` aborts this check before it sends a RESUME.
+    // This PAUSE needs no deadline. It cannot delay the RESUME, because `PauseManager` aborts this check first.
     if (isStrict) await bouncer.pause(this.#scope, signal);
     else await this.#hold(bouncer, signal);
     if (running === undefined) return;

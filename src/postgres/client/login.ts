@@ -59,9 +59,9 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     const refuse = (): never => {
       throw clearText(login);
     };
-    // If the server asks for a clear-text password, `pg` sends it by default. The listener below runs first, and
-    // replaces the password by a function that throws an error. This also stops a server that first asks for a hash of
-    // the password, and then for the clear text.
+    // If the server asks for a clear-text password, `pg` sends it by default. The listener below runs before that of
+    // `pg`, and replaces the password with a function that throws. This works even if the server asks for a password
+    // hash first, and then for the clear text.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );
@@ -97,8 +97,7 @@ function clearText({ host, port, user }: Login): PgcmError {
 }
 
 /**
- * Whether TLS failed because the server has no TLS, or because its certificate is not trusted. A broken connection does
- * not count.
+ * True if the server does not support TLS, or if its certificate is not trusted. False for a broken connection.
  */
 function isTlsTrouble(error: unknown): boolean {
   if (!(error instanceof Error) || error instanceof DatabaseError || error instanceof PgcmError) return false;

@@ -14,10 +14,10 @@ const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
- * The minimum time without a reply before a WAL receiver counts as stale. It applies only where pgcm cannot test the
- * receiver by writing a WAL record and waiting for the acknowledgement. Receivers such as pg_receivewal reply every 10
- * s by default. After half of wal_sender_timeout, the server also asks them for a reply. The 20 s include a margin for
- * clock skew, because `reply_time` comes from the receiver's clock.
+ * If pgcm cannot force a WAL receiver to reply, it judges the receiver by how long it has been silent. The limit is
+ * this time or 75% of wal_sender_timeout, whichever is longer. A healthy receiver replies sooner: every 10 s by
+ * default, and when the server pings it after half of wal_sender_timeout. The margin allows for clock skew, because
+ * `reply_time` comes from the receiver's clock.
  */
 const SILENT_AT_LEAST: Milliseconds = 20_000;
 /** Replaces SILENT_AT_LEAST if wal_sender_timeout is 0. It is longer because the server then never asks for a reply. */
@@ -61,7 +61,7 @@ interface Settings {
 interface Look {
   readonly pid: number;
   readonly sender: WalSender;
-  /** The time of the last reply. It is only compared with the time of an earlier reply. */
+  /** The time of the last reply. It is only used to detect that a new reply has arrived. */
   readonly reply: string;
   readonly silentFor: Milliseconds;
   readonly standby: boolean;
@@ -82,8 +82,8 @@ export async function inspectSenders(
   const settings = await readSettings(connection);
   const before = await look(connection);
   if (inRecovery || !before.some(({ standby }) => standby) || settings.statusInterval === 0) {
-    // With wal_receiver_status_interval = 0, a standby sends no regular replies, so pgcm does not write the test
-    // record. pgcm assumes that the standbys have the same setting as this server.
+    // With wal_receiver_status_interval = 0, a standby does not acknowledge new WAL, so writing a record would not
+    // force a reply. pgcm assumes that the standbys have the same setting as this server.
     return before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
   }
   await connection.query(WRITE_A_RECORD);

@@ -17,15 +17,18 @@ import { replaceData } from './replace-data.js';
 import { makeStandby } from './settings.js';
 import { unfinishedWork } from './state-files.js';
 
-/** The time limit for pg_basebackup. It can be this long because TCP keepalives detect a dead host within seconds. */
+/**
+ * The time limit for pg_basebackup. A dead upstream host does not block the copy this long: TCP keepalives detect it
+ * within seconds.
+ */
 const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
 /** Extra disk space, in bytes, for the WAL that the primary writes during the copy. */
 const ROOM_FOR_WAL = 1024 ** 3;
 
 /**
- * Replaces this member's data with a base backup of the upstream server (`from`). Old data that is still usable stays
- * until the copy is complete. The PostgreSQL of this member must be stopped.
+ * Replaces this member's data with a base backup of the upstream server (`from`). If the old data is still usable, it
+ * is kept until the copy is complete. Stop the local PostgreSQL before calling this.
  * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted`, or `refused` (a problem that an administrator
  * must fix, such as a full disk)
  */
@@ -152,8 +155,9 @@ export function parseProgress(text: string): CopyProgress | undefined {
 }
 
 /**
- * Checks whether the disks have room for the rest of the copy. The check runs during the copy, because the total size
- * comes from pg_basebackup's first progress report.
+ * Checks whether the disks have room for the rest of the copy. If not, it calls `makeRoom`, which deletes the old data
+ * if that is unusable anyway, and checks again. The check runs during the copy, because the total size comes from
+ * pg_basebackup's first progress report.
  * @throws PgcmError `refused` if there is not enough room
  */
 async function checkRoom(

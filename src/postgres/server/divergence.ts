@@ -24,7 +24,7 @@ export interface UnsafeRejoin {
    * replaced by a new copy of the primary's data.
    */
   readonly remedy: 'rewind' | 'copy';
-  /** True if the old primary may still be shutting down, so that it is worth checking again. */
+  /** True if the old primary might still be shutting down. A later check can then have a different result. */
   readonly isTemporary: boolean;
 }
 
@@ -65,7 +65,8 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
 }
 
 /**
- * Checks that a timeline ID has the same history on both servers. Returns the problem, or undefined if there is none.
+ * Compares the history of `timeline` on the old and the new primary, because two different timelines can have the same
+ * ID. Returns the problem, or undefined if the histories match.
  */
 function differentPast(
   timeline: number,

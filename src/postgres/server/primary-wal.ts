@@ -10,7 +10,7 @@ import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
 import { parseTimelineHistory } from './timeline-history.js';
 
-/** The WAL of a running primary. */
+/** The WAL position and timeline history of a running primary. */
 export interface PrimaryWal {
   readonly systemIdentifier: string;
   readonly timeline: number;
@@ -42,7 +42,7 @@ const LONGEST_HISTORY = 1_000_000;
 
 /**
  * Reads a primary's WAL flush position, current timeline and timeline history.
- * @throws PgcmError `unavailable` if the member does not answer, or is not a primary
+ * @throws PgcmError `unavailable` if the server cannot be reached, or is not a primary
  */
 export async function readPrimaryWal(
   options: ServerOptions,
@@ -77,7 +77,10 @@ export interface WalPart {
   readonly length: number;
 }
 
-/** Reads byte ranges from another member's WAL files. An entry of the result is undefined if that file is missing. */
+/**
+ * Reads byte ranges from another member's WAL files. Returns one buffer per range, or undefined for a range whose file
+ * is missing.
+ */
 export async function readWalParts(
   options: ServerOptions,
   from: Upstream,

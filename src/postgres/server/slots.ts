@@ -12,7 +12,7 @@ import { askMember } from './primary-wal.js';
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
  * standbys stream from these slots. On a standby, the slots retain the WAL that the other members would need after a
  * failover to this standby. max_slot_wal_keep_size limits how much WAL is kept for a member that does not come back.
- * @param primary undefined if this member is the primary
+ * @param primary the current primary, or undefined if this member is the primary itself
  */
 export async function keepSlots(
   options: ServerOptions,
@@ -51,7 +51,7 @@ async function createMissing(connection: Connection, slots: readonly string[]): 
 }
 
 /**
- * Drops the slots that pgcm has created for members that no longer exist. Leaves other programs' slots alone.
+ * Drops the slots of former members. Leaves other programs' slots alone.
  * @returns the slots that could not be dropped, because they are still in use
  */
 async function drop(connection: Connection, former: readonly string[]): Promise<readonly string[]> {
@@ -74,9 +74,9 @@ async function advance(
   slotOfPrimary: string,
   positions: Readonly<Record<string, string>>,
 ): Promise<void> {
-  // This standby also has a slot for the primary. The primary has no slot for itself, so there is no position to copy.
-  // After a failover, the old primary may need a rewind, which begins at a checkpoint that both members have. So this
-  // slot keeps the WAL since the last checkpoint.
+  // `slotOfPrimary` is a special case: the primary has no slot for itself, so there is no position to copy. Advance it
+  // only to the last checkpoint. If the old primary needs pg_rewind after a failover, it will replay the WAL from the
+  // last common checkpoint.
   await connection.query(
     `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,

@@ -135,7 +135,7 @@ async function launch(options: ServerOptions): Promise<number> {
 }
 
 /** Waits up to STARTUP_LIMIT for PostgreSQL to accept connections. PostgreSQL may have to replay WAL first. */
-export async function untilReady(
+async function untilReady(
   options: ServerOptions,
   postmaster: DataProcess,
   output: StartupLog,

@@ -36,28 +36,29 @@ export interface EntitlementUpdaterOptions {
   /** If true, commits block while no standby is eligible for promotion. */
   readonly strict: boolean;
   readonly log: ReplicationLog;
-  /** Called after pgcm has written the record of who may be promoted. */
+  /** Called after pgcm has written the entitlement record to etcd. */
   readonly onWritten: (reading: EntitlementReading & { readonly kind: 'record' }) => void;
 }
 
 export interface ReadRecord {
   readonly record: Entitlement;
   /**
-   * The revision that the record had in etcd when pgcm read it. pgcm reads the record before it changes
+   * The etcd revision of the entitlement record when pgcm read it. pgcm reads the record before it changes
    * synchronous_standby_names. Writing the record back succeeds only if the revision is unchanged (compare-and-swap).
    */
   readonly revision: Revision;
 }
 
-/** After an error, pgcm cancels its test transactions that still wait for a standby. This is the cancel timeout. */
+/** The timeout for cancelling pgcm's own test transactions, if an error leaves them waiting for a standby. */
 const RELEASE_TIMEOUT: Milliseconds = 1_000;
 
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. After a failed update, the next attempt rewrites the record before anything else. In this file,
- * the "barrier" is a value of synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A "test
- * row" is a small transaction that shows whether commits really wait. Despite its name, it changes no table.
+ * acknowledged commit. Every attempt, including a retry, writes the record before it sets the final list of names. In
+ * this file, the "barrier" is a value of synchronous_standby_names that makes all commits wait (see
+ * synchronous-names.ts). A "test row" is a small transaction that shows whether commits really wait. Despite its name,
+ * it changes no table.
  *
  * Needs a session that holds the advisory lock for changes of synchronous_standby_names (see locked-session.ts).
  */
@@ -83,7 +84,7 @@ export class EntitlementUpdater {
       log.recovered();
       return ended;
     }
-    // Read the record from etcd again. Another process may have changed it before this one got the advisory lock.
+    // Read the record from etcd again. Another process may have changed it before this process got the advisory lock.
     const read = await this.#read(signal);
     const seen = await this.#session.look(signal);
     const plan = this.#plan(read, seen);
@@ -103,8 +104,8 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be set. The caller runs `turn()` again immediately, which repairs the setting. pgcm backs
-      // off before it retries adding these standbys.
+      // The barrier may still be set. The caller runs `turn()` again immediately, which makes synchronous_standby_names
+      // match the record. pgcm backs off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
       log.problem(error);
@@ -130,8 +131,8 @@ export class EntitlementUpdater {
 
   /**
    * Checks whether the standbys that the plan removes are really gone. Uses a new connection, which works only if the
-   * postmaster is alive. After the postmaster has died, an old session may still work, but it sees no walsenders at
-   * all.
+   * postmaster is alive. An existing session can outlive the postmaster. It would then see no walsenders, so every
+   * standby would seem to be gone.
    */
   async #areGone(read: ReadRecord, { removed }: Plan, signal: AbortSignal): Promise<boolean> {
     const plan = this.#plan(read, await this.#options.replication.lookAnew(signal));
@@ -229,8 +230,8 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Opens the connections for the test rows. Call this before the barrier is set. The barrier blocks all commits, so
-   * connecting afterwards would block them for longer.
+   * Opens the connections for the test rows. Call this before the barrier is set. Otherwise all commits would be
+   * blocked while pgcm connects.
    */
   async #testRows(signal: AbortSignal): Promise<readonly [TestRow, TestRow]> {
     const { replication } = this.#options;
@@ -245,8 +246,8 @@ export class EntitlementUpdater {
 
   /**
    * Sets the barrier, and waits until no walsender uses the old list of names any more. A walsender that still uses the
-   * old list could count a new standby in place of an entitled standby. PostgreSQL would then acknowledge a commit too
-   * early.
+   * old list could let the reply of a new standby count as the reply of an entitled one. PostgreSQL would then
+   * acknowledge a commit too early.
    */
   async #makeCommitsWait(signal: AbortSignal): Promise<void> {
     if (isBarrierInUse(await this.#session.look(signal))) return;
@@ -272,8 +273,8 @@ export class EntitlementUpdater {
   }
 
   /**
-   * @throws PgcmError with the code `conflict` or `in-doubt`. After such an error, the next `turn()` writes the record
-   * again.
+   * Writes the record to etcd. Throws `conflict` if the record has changed since it was read, or `in-doubt` if the
+   * outcome is unknown. The next `turn()` then reads and writes the record again, if a change is still needed.
    */
   async #write(
     { record, revision }: ReadRecord,

@@ -7,9 +7,10 @@ import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 
 /**
- * How long to wait for commits to start blocking after synchronous_standby_names has changed. They block once the
- * checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new value only
- * afterwards. Until then, commits are still acknowledged, so a long timeout does not hurt clients.
+ * How long to wait for commits to start blocking after pgcm has set the barrier. The barrier is a value of
+ * synchronous_standby_names that names the standbys but can never be satisfied (see synchronous-names.ts). Commits
+ * block once the checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new
+ * value only afterwards. Until then, commits are still acknowledged, so a long timeout does not hurt clients.
  */
 const NOT_WAITING_YET: Milliseconds = 60_000;
 const NEXT_ROW: Milliseconds = 25;
@@ -19,9 +20,7 @@ const WAITING: Milliseconds = 1_500;
 const LOOK_AGAIN: Milliseconds = 2;
 
 /**
- * Whether every synchronous walsender has loaded the barrier, and belongs to one of `standbys`. The barrier is a value
- * of synchronous_standby_names that names the standbys but can never be satisfied, so all commits wait (see
- * synchronous-names.ts).
+ * Whether every synchronous walsender has loaded the barrier, and belongs to one of `standbys`.
  */
 export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet<string>): boolean {
   return walsenders.every(({ place, name }) => place === 0 || (followsBarrier(place) && standbys.has(name)));
@@ -71,8 +70,8 @@ export async function goOn(
 }
 
 /**
- * Proves that these standbys have every acknowledged commit. Call this only while the barrier is set and contains these
- * standbys.
+ * Proves that all `standbys` have every acknowledged commit. Call this only while the barrier is set and names all of
+ * them.
  *
  * The function commits a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block
  * this commit. Once the standbys have flushed its WAL, the function does the same with a second test transaction. If
@@ -147,7 +146,8 @@ async function untilItWaits(
 
 /**
  * Waits until the standbys have flushed everything that this primary has flushed so far. Counts only WAL that this
- * primary has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged).
+ * primary has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged in
+ * domain/replication.ts).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

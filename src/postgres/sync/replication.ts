@@ -45,8 +45,8 @@ export class PostgresReplication implements ReplicationControl {
 }
 
 /**
- * Writes a WAL record that every standby receives, but that changes nothing there. This gives the transaction an ID.
- * Without one, the commit would not wait for standbys.
+ * Begins a test transaction, whose COMMIT shows whether commits wait for standbys. A commit can wait only if its
+ * transaction has an XID and has written WAL. The logical message ensures both, without changing any data.
  */
 const WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
 

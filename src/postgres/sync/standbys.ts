@@ -43,7 +43,10 @@ export class Standbys {
     this.#onRefused = onRefused;
   }
 
-  /** The standbys among `names` that stream, or that are connected and stopped streaming only a moment ago. */
+  /**
+   * The standbys among `names` that are streaming. A connected standby that is still catching up also counts, for up to
+   * `CATCHES_UP_WITHIN`.
+   */
   there(names: readonly string[], look: ReplicationLook, now: Milliseconds): ReadonlySet<string> {
     const there = names.filter((name) => this.#isThere(name, look, now));
     for (const name of this.#away.keys()) if (!names.includes(name)) this.#away.delete(name);
@@ -63,8 +66,8 @@ export class Standbys {
   }
 
   /**
-   * Whether this walsender really belongs to the member whose name it uses. Commits must never wait for the wrong
-   * standby.
+   * Whether this walsender really serves the member given in its application_name. Commits must never wait for another
+   * standby that uses the same name.
    */
   isMember({ name, address, slot }: Walsender): boolean {
     const expected = this.#addressOf(name);

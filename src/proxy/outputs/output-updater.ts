@@ -42,15 +42,14 @@ const BACKOFF: Backoff = { min: 1_000, max: 60_000 };
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
- * The longest time that an output (the config file of another program) waits for PgBouncer to be updated. When the
- * primary changes, PgBouncer goes first, because its clients are waiting and the reload commands of other programs
- * could slow it down.
+ * When the primary changes, the updater waits up to this long for PgBouncer to be updated first. PgBouncer's clients
+ * are waiting, and reloading other programs at the same time could delay them further.
  */
 const PGBOUNCER_HEAD_START: Milliseconds = 300;
 
 /**
- * Writes each new route (address of the primary) to one output: the config file of another program. An error in a
- * PgBouncer or in another output does not block this update.
+ * Writes each new route (address of the primary) to one output: the config file of a program such as HAProxy. An error
+ * in a PgBouncer or in another output does not block this update.
  */
 export class OutputUpdater implements Service {
   readonly name: string;

@@ -69,16 +69,15 @@ const LOOK_INTERVAL: Milliseconds = 200;
 const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
- * The time limit for finding out whether the holder of the lock is alive. A live holder renews its etcd lease.
- * The holder could be pgsql-cluster-manager, the predecessor of pgcm, which uses a 60 s lease. The limit must exceed
- * the 30 s that it takes to tell whether such a lease is being renewed.
+ * The time limit for finding out whether the lock holder is alive, that is, whether it still renews its etcd lease.
+ * This can take 30 s if the holder is pgsql-cluster-manager (the predecessor of pgcm), which uses a 60 s lease.
  */
 const LONGEST_LOOK: Milliseconds = 45_000;
 
 /**
- * Removes the locks, pauses and move requests that were left by runs of `pgcm failover` that died. For each dead run,
- * pgcm takes the failover lock under the id of that run, and cleans up on its behalf. If the run was only frozen and
- * wakes up, it can do no harm, because it has lost the lock.
+ * Removes what dead runs of `pgcm failover` have left behind: locks, pauses, and requests to move the primary. For each
+ * dead run, pgcm takes the failover lock under the id of that run, and cleans up on its behalf. A frozen run also
+ * counts as dead. If it wakes up, it can do no harm, because it has lost the lock.
  *
  * @returns what could not be removed; empty if everything was removed
  * @throws PgcmError `refused` if a failover is running. In that case, the clean-up stops and changes nothing more.
@@ -168,9 +167,9 @@ interface Authority {
 }
 
 /**
- * Takes the lock under the id of a dead run. That run may have asked the cluster manager to move the primary. This
- * function removes that request, releases the clients, and then releases the lock. If the request cannot be removed,
- * the clients stay paused, because the primary may be about to stop.
+ * Cleans up after one dead run, while holding the lock under its id. First removes the run's request to move the
+ * primary, if there is one, and then resumes the paused clients. If the request cannot be removed, the clients stay
+ * paused, because the primary may be about to stop.
  */
 async function cleanUpAfter(
   context: CleanupContext,

@@ -11,7 +11,7 @@ import { bounded, type Step } from '../pipeline.js';
 export const check: Step<SwitchoverContext> = bounded({
   name: 'check',
   refuses: true,
-  describe: () => 'check every node, PgBouncer and proxy, and etcd, as this dry run did',
+  describe: () => 'check etcd and all nodes, PgBouncers and proxies, as this dry run did',
   timeout: ({ options }) => settleTimeout(options),
   async run(context, signal) {
     const { apis, log } = context;
@@ -27,8 +27,8 @@ export const check: Step<SwitchoverContext> = bounded({
       const text = weight === 'notice' ? describeFinding(finding) : describeWeighed(finding, true);
       log.warn(events.checkFinding, { kind, weight }, text);
     }
-    // This step succeeds if the only problem is that another pgcm command holds the switchover lock. The next step
-    // waits for the lock and then repeats the check.
+    // This step succeeds if the only problem is that another pgcm command holds the failover lock. The next step waits
+    // for the lock and then repeats the check.
     if (refusals.some(({ kind }) => kind !== 'lock-held')) requireNone(refusals);
   },
 });

@@ -50,8 +50,8 @@ async function move(context: SwitchoverContext): Promise<void> {
 }
 
 /**
- * The nodes must answer the request to move the primary within moveTimeout. After that, pgcm may need another
- * moveTimeout to find out whether the move has begun.
+ * The total time allowed for requesting the move. The nodes get one `moveTimeout` to answer. If they do not, pgcm gets
+ * another to find out whether the move has begun anyway.
  */
 function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
   return 2 * moveTimeout;
@@ -67,7 +67,10 @@ const refusals = [
   'lock-lost',
 ] as const;
 
-/** If a node does not answer within this time, pgcm also asks the next node, to keep the pause short. */
+/**
+ * If a node does not answer the move request within this time, pgcm also asks the next node, because clients are
+ * waiting.
+ */
 const HEAD_START: Milliseconds = 1_000;
 
 /** If less than this time is left before the deadline, pgcm asks no more nodes: they would answer too late. */
@@ -82,12 +85,13 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 }
 
 /**
- * Requests the move in clusters where `pgcm supervise` does not run on the database hosts. There, each supervise
- * process serves all members. If one process does not answer, pgcm tries the next one, and keeps retrying until
- * moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
+ * Requests the move in clusters where `pgcm supervise` does not run on the database hosts. In such a cluster, any
+ * supervise process can handle requests for any member. If one process does not answer, pgcm tries the next one, and
+ * keeps retrying until moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
  *
- * A process that did not answer may still have sent the request to the cluster manager. Then the next process may see
- * no primary, because the move has begun. In that case, pgcm waits until the target is the primary.
+ * A process that did not answer may still have sent the request to the cluster manager. The retry can then fail with
+ * `no-primary`, because the move is already under way. So pgcm treats the request as accepted, and waits for the target
+ * to become the primary.
  */
 async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<Located> {
   const { log, options } = context;

@@ -1,6 +1,6 @@
 /**
- * Uses the logs of `pgcm failover` and of the daemons to break down the time that clients wait during a switchover. The
- * functions in this file have no side effects.
+ * Splits the clients' wait during a switchover into phases, based on the logs of `pgcm failover` and of the daemons.
+ * The functions in this file have no side effects.
  */
 import { onMachineClock } from './clock.js';
 import type { DaemonLine } from './daemon-logs.js';
@@ -30,7 +30,7 @@ export interface Milestones {
   readonly writable?: number;
   /** The address of the new primary was written to etcd. */
   readonly published?: number;
-  /** The last proxy had redirected its PgBouncer to the new primary. */
+  /** The last proxy pointed its PgBouncer to the new primary. */
   readonly applied?: number;
   /** `pgcm failover` began to resume the clients. */
   readonly released?: number;

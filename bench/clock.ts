@@ -7,7 +7,7 @@ export function machineClock(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** Converts a date (ms since 1970) to the time of machineClock(). */
+/** Converts a Unix timestamp in ms to the corresponding machineClock() value. */
 export function onMachineClock(date: number): number {
   // A delay between reading the two clocks makes the result too large. So convert three times, and use the minimum.
   const convert = (): number => date - Date.now() + machineClock();

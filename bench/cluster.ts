@@ -51,13 +51,13 @@ export async function isPrimary(playground: Playground, node: string): Promise<b
   return status === 0 && stdout.trim() === 'f';
 }
 
-/** The current timeline of a primary. It is in the first eight digits of the WAL file name. */
+/** The current timeline of a primary. It is read from the first eight hex digits of the current WAL file name. */
 export async function timelineOf(playground: Playground, primary: string): Promise<number> {
   const name = await sql(playground, primary, 'select pg_walfile_name(pg_current_wal_lsn())');
   return Number.parseInt(name.slice(0, 8), 16);
 }
 
-/** Runs a query on the node itself as a superuser. @returns the output. @throws if the query fails */
+/** Runs a query with psql on `node`, as a superuser. @returns the output. @throws if the query fails */
 export async function sql(
   playground: Playground,
   node: string,

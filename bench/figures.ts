@@ -29,8 +29,8 @@ export interface Figures {
   readonly manager_ms: Spread;
   readonly overhead_ms: Spread;
   /**
-   * The number of runs for which we do not know how long the cluster manager took. manager_ms and overhead_ms do not
-   * include these runs.
+   * The number of runs in which `RunFigures.manager` could not be measured. manager_ms and overhead_ms do not include
+   * these runs.
    */
   readonly manager_unknown: number;
   readonly errors: number;

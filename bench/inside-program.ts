@@ -38,7 +38,7 @@ export class InsideProgram<R extends { readonly kind: string }> {
   }
 
   /**
-   * @param name the name of a program in bench/inside, or the path of another program below dist/, both without `.js`
+   * @param name the name of a program in bench/inside, or a path relative to dist/. Omit the extension `.js`.
    * @param place where and how the program runs
    */
   static async start<R extends { readonly kind: string }>(

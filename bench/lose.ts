@@ -25,7 +25,7 @@ import {
 
 export interface LossOptions {
   readonly fault: FaultName;
-  /** The number of clients. They use the PgBouncers of the surviving Postgres nodes and application hosts. */
+  /** The number of clients. They use all PgBouncers except the one on the primary's host. */
   readonly clients: number;
   /** Whether to move the etcd leader to the primary's host before the failure. */
   readonly leadsEtcd: boolean;
@@ -152,7 +152,7 @@ export function answeredSince(records: readonly LoadRecord[], since: number): Re
     const record = records[index];
     if (record?.kind !== 'ack') continue;
     if (record.sent > since) clients.add(record.client);
-    // The records are sorted by the time of the answer, so the remaining records are even older.
+    // The loop goes from the newest answer to the oldest, so the remaining records are too old as well.
     if (record.done < since) break;
   }
   return clients;

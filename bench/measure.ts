@@ -1,6 +1,6 @@
 /**
- * Calculates figures from the acknowledged and failed inserts of the benchmark clients. All timestamps come from
- * machineClock().
+ * Calculates figures from the acknowledged and failed inserts of the benchmark clients. All timestamps are in ms, from
+ * the same clock: machineClock().
  */
 import type { Ack, Failure } from './records.js';
 
@@ -33,7 +33,7 @@ export function slowestRate(acks: readonly Ack[], clients: readonly number[], { 
 }
 
 /**
- * @param present row ids on the new primary
+ * @param present the ids of the rows that exist on the new primary after the failover
  * @returns two lists of row ids. Rows in `lost` were acknowledged, but are missing on the new primary. Rows in `doubt`
  * exist there, although the client got an error.
  */

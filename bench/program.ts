@@ -8,7 +8,7 @@ export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
-/** One Ctrl-C can arrive twice, from the terminal and from npm. Signals this close together count as one. */
+/** One Ctrl-C can arrive twice, from the terminal and from npm. Two signals within this interval count as one. */
 const sameInterruptMs = 300;
 
 /**

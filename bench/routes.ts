@@ -14,8 +14,8 @@ export interface RoutesOptions {
 }
 
 /**
- * routes-main.js runs in a separate root file system, in which etcd and the other packages for tests are installed. The
- * checkout is mounted there at /opt/pgcm.
+ * The program that runs the benchmark. It runs in a separate root file system, where etcd and the other test
+ * dependencies are installed. The Git checkout is mounted there at /opt/pgcm.
  */
 const program = '/opt/pgcm/dist/bench/inside/routes-main.js';
 const smallerSizes = [10, 100];

@@ -41,7 +41,7 @@ export class Clients {
   async start(): Promise<void> {
     await this.#cluster.askAsClient(`CREATE TABLE ${table} (id bigint PRIMARY KEY, client int)`);
     const { host, port, password } = this.#cluster.pgbouncer;
-    // The driver `pg` reads the password of the clients from this variable.
+    // The clients use the `pg` driver, which reads PGPASSWORD.
     process.env['PGPASSWORD'] = password;
     const config: LoadConfig = {
       ...{ targets: [{ name: 'app01', host, port, clients: count }], table },

@@ -44,14 +44,16 @@ export class Cluster {
   readonly #environment: NodeJS.ProcessEnv;
   readonly #failure = new AbortController();
   readonly #signal: AbortSignal;
-  /** A child process that removes the cluster when its stdin closes. This works even if the demo is killed. */
+  /**
+   * A child process that waits for EOF on stdin, and then removes the cluster. EOF arrives even if the demo is killed.
+   */
   readonly #guard: ChildProcess;
   #isStopping = false;
 
   /** Chooses addresses that no other demo uses, and starts nothing. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // An earlier demo with --keep released its claim on exit, but its cluster might still use these addresses.
+    // A demo reserves its addresses only until it exits. A cluster left running by --keep might still use them.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);

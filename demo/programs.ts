@@ -30,7 +30,9 @@ export async function findPrograms(tell: (line: string) => void, signal: AbortSi
   await download(unpacked, signal);
   const downloaded = look(unpacked);
   if (downloaded !== undefined) return downloaded;
-  throw new PlaygroundError(`the packages in ${unpacked} lack a program. Install ${packages.join(', ')}`);
+  throw new PlaygroundError(
+    `a program is still missing after the download to ${unpacked}. Install ${packages.join(', ')}`,
+  );
 }
 
 /**
@@ -48,7 +50,7 @@ function look(unpacked: string): Programs | undefined {
   return { postgres: dirname(postgres), etcd, pgbouncer, libraries: libraries.join(':') };
 }
 
-/** Unpacks the packages that `apt-get install` would install on this machine. */
+/** Downloads the packages that this machine lacks, including dependencies, and unpacks them into `folder`. */
 async function download(folder: string, signal: AbortSignal): Promise<void> {
   const unfinished = mkdtempSync(`${folder}-`);
   const run = (file: string, args: readonly string[]) =>

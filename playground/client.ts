@@ -121,7 +121,7 @@ export class Playground {
   async exec(host: string, argv: readonly string[], options: ExecOptions = {}): Promise<RunResult> {
     const child = await this.spawn(host, argv);
     child.stdin?.on('error', () => {
-      // The command exited without reading its input. Its exit status explains why.
+      // The command exited without reading its input. If it failed, its exit status will show that.
     });
     child.stdin?.end(options.input ?? '');
     return collect(child, `${host}: ${argv.join(' ')}`, {

@@ -93,8 +93,8 @@ async function missingBouncers(playground: Playground, primary: HostStatus): Pro
       const result = await playground
         .exec(client.name, ['psql', '-XAtc', query, target], { timeoutMs: lookTimeoutMs })
         .catch(messageOf);
-      // A string is an error message. For example, psql times out while the proxy holds clients until there is a
-      // primary.
+      // If exec() threw, `result` is the error message. For example, psql times out if the proxy is holding its
+      // clients.
       if (typeof result === 'string') return `${name}: ${result}`;
       if (result.status !== 0) return `${name}: ${lastLine(result)}`;
       const [server = '', recovering] = result.stdout.trim().split('|');

@@ -4,14 +4,14 @@ import { PlaygroundError } from './errors.js';
 import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
- * The major version of Node.js on the playground's hosts and in pgcm's Debian package. Node.js 20 is slower: clients
- * would wait about a third longer in a switchover.
+ * The major version of Node.js on the playground's hosts and in pgcm's Debian package. pgcm also runs on Node.js 20,
+ * but clients would then wait about a third longer in a switchover.
  */
 export const nodeVersion = '24';
 
 /**
- * Installs Node.js for the playground hosts from conda-forge, and returns its folder. If micromamba is not installed,
- * the hosts use the Node.js that runs this process.
+ * Installs conda-forge's Node.js for the playground hosts, and returns its folder. If micromamba is not installed, the
+ * hosts use the Node.js that runs this process.
  */
 export async function nodeForHosts(release: Release, request: CondaRequest): Promise<string> {
   const installed = await installFromCondaForge('nodejs', nodeVersion, request);

@@ -22,9 +22,9 @@ import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
  * The "layer" is an overlayfs layer with the installed Debian packages. All hosts of the playground share it. The
- * "seed" is a prepared data directory, which each new Postgres node copies. If the hosts run the Debian release of this
- * machine, the layer sits on top of this machine's root file system. For another release, mmdebstrap first creates a
- * root file system. The cache folder contains:
+ * "seed" is a prepared data directory, which each new Postgres node copies. If the hosts run the same Debian release as
+ * this machine, the layer sits on top of this machine's root file system. For another release, mmdebstrap first creates
+ * a root file system. The cache folder contains:
  *
  *     layers/KEY/upper     the files that apt-get changed
  *     layers/KEY/work/ID   a work folder for each running playground
@@ -91,7 +91,7 @@ export async function ensureLayer(request: LayerRequest): Promise<Layer> {
   }
 }
 
-/** Each Debian release and each package list has its own cache folder, so their layers do not evict each other. */
+/** Each Debian release and each package list has its own cache folder, so that their layers do not evict each other. */
 function cacheFor({ cache, packages: more, release }: LayerRequest): string {
   return join(
     cache,
@@ -320,8 +320,8 @@ export function baseOf(layer: string): string {
 }
 
 /**
- * Delete old layers or seeds, except those that a playground is using. The newest few are also kept, because a
- * developer might switch between Git branches that need different packages.
+ * Deletes the layers or seeds that no playground is using, except the newest few. Those stay because a developer might
+ * switch between Git branches that need different packages.
  */
 function removeOld(folder: string): void {
   const used = new Set(layerUsers().flatMap(({ directory }) => cacheFoldersOf(directory)));

@@ -84,10 +84,10 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
 }
 
 /**
- * Makes a node a standby again after the primary was lost. The data of this node may contain transactions that no other
- * node has. pgcm and Patroni repair such data by themselves. The stock agent keeps PostgreSQL down on the
- * lost primary, and on a standby that had received more WAL than the promoted standby. On such a node, this function
- * copies the data again from the new primary.
+ * Makes the node `lost` a standby again after an unplanned failover. Its data may contain transactions that no other
+ * node has. pgcm and Patroni repair such data by themselves. The stock agent keeps PostgreSQL down on the old primary,
+ * and on a standby that had received more WAL than the promoted standby. On such a node, this function copies the data
+ * again from the new primary.
  *
  * @returns whether this function copied the data
  */
@@ -121,8 +121,8 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Lift the
   // ban.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
-  // Pacemaker may have tried to start PostgreSQL before the copy was complete. If this attempt fails after `readmit` has
-  // cleared the earlier failures, Pacemaker keeps PostgreSQL down. So readmit the node again if it does not stream.
+  // One readmit() may not be enough. Pacemaker may still be busy with a start that began during the copy. When that
+  // start fails, Pacemaker keeps PostgreSQL down again.
   for (let tries = 1; tries <= maxReadmissions; tries++) {
     await readmit(playground, lost, primary.name);
     if (await streams(playground, lost, primary.name)) return true;

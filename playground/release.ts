@@ -19,7 +19,10 @@ export interface PostgresPlaces {
   readonly data: string;
 }
 
-/** @throws PlaygroundError (exit status 2) if docker/releases.txt does not list the release */
+/**
+ * Returns the release named by `asked`, or else by PGCM_RELEASE, or else by /etc/os-release. Throws a PlaygroundError
+ * (exit status 2) if docker/releases.txt does not list this release.
+ */
 export function chooseRelease(asked: string | undefined, environment: NodeJS.ProcessEnv): Release {
   const named = asked ?? environment['PGCM_RELEASE'];
   const name = named === undefined || named === '' ? releaseOfThisRoot() : named;

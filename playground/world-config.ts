@@ -35,7 +35,10 @@ export interface WorldConfig {
   readonly node: string;
   /** Folder in the package cache that contains the Debian packages of the hosts (see layer.ts). */
   readonly layer: string;
-  /** Folder in the package cache with a ready-made data directory. New Postgres nodes start from a copy of it. */
+  /**
+   * Folder in the package cache with a ready-made PostgreSQL data directory. New Postgres nodes start from a copy of
+   * it.
+   */
   readonly seed: string;
   /** Code name of the Debian release that the hosts run. */
   readonly release: string;
@@ -59,7 +62,7 @@ export function writeWorldConfig(file: string, config: WorldConfig): void {
   writeFileSync(file, `${JSON.stringify(config, undefined, 2)}\n`);
 }
 
-/** Does not validate the file, because only writeWorldConfig() writes it, and only root can change it. */
+/** Reads world.json. The file needs no validation: it comes from writeWorldConfig(), and only root can change it. */
 export function readWorldConfig(file: string): WorldConfig {
   return JSON.parse(readFileSync(file, 'utf8')) as WorldConfig;
 }

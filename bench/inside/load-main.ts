@@ -1,6 +1,6 @@
 /**
- * Runs on the client host. Starts the benchmark clients, which insert rows through the servers listed in CONFIG. Usage:
- * load-main.js CONFIG (LoadConfig as JSON)
+ * Runs the benchmark clients, which insert rows. This program runs on the client host. Its only argument is a
+ * LoadConfig as JSON.
  */
 import { machineClock } from '../clock.js';
 import type { LoadConfig } from '../records.js';

@@ -1,6 +1,6 @@
 /**
- * Runs `bench routes` with a given number of proxies. Starts the proxies, publishes new addresses of the
- * primary (routes) in etcd, and measures how fast the proxies apply them.
+ * One round of the benchmark `bench routes`. Starts a given number of simulated proxies, changes the route (the address
+ * of the primary) in etcd several times, and measures how fast the proxies apply each change.
  */
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';

@@ -16,8 +16,8 @@ import { missingReplication, primaryOf } from './replication.js';
 const config = '/etc/patroni/config.yml';
 const cluster = 'playground';
 /**
- * HAProxy has one port for each set of timeouts. `documented` uses Patroni's defaults. `tuned` uses the lowest values
- * that Patroni's documentation allows.
+ * The benchmark runs with two sets of Patroni timeouts: `documented` (the defaults) and `tuned` (the lowest values that
+ * Patroni's documentation allows). Each set has its own HAProxy port.
  */
 const ports = { documented: 5000, tuned: 5001 } as const;
 const times = {

@@ -1,4 +1,6 @@
-/** `bench peers`: what clients notice when the primary is moved or lost, with pgcm and with other cluster managers. */
+/**
+ * `bench peers` compares pgcm with other cluster managers: what do clients notice when the primary is moved or lost?
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import { version } from '../../src/cli/version.js';

@@ -11,8 +11,8 @@ export interface ClusterKind {
   /** Where pgcm's daemons run. There is a PgBouncer beside each proxy. */
   readonly daemons: Readonly<Record<DaemonName, readonly HostKind[]>>;
   /**
-   * Asks the cluster manager on `node` for the state of the cluster. If the cluster manager does not answer, the result
-   * has no quorum and no nodes.
+   * Asks the cluster manager on `node` for the state of the cluster. If the cluster manager does not answer, `quorum`
+   * is false and the node lists are empty.
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**

@@ -1,6 +1,9 @@
 import { lookTimeoutMs, offline, parseObject, type ClusterKind, type ClusterView } from './kind.js';
 
-/** Keys in etcd. Each member reports its state under `reports`. `record` lists the members that may be promoted. */
+/**
+ * `reports` is the etcd key prefix under which each member publishes its state. `record` is the key of the entitlement
+ * record, which lists the members that may be promoted.
+ */
 const [reports, record] = ['/pgcm/cluster/reports/', '/pgcm/entitlement'];
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 /** To read all keys with the prefix `x/`, ask etcd for the range from `x/` to `x0`. In ASCII, `0` follows `/`. */

@@ -21,7 +21,7 @@ const install = 'apt-get install --yes ./pgcm.deb';
 /** An installation can take minutes on a busy machine. */
 const patient = { timeoutMs: 10 * 60_000 };
 
-/** Builds the Debian package, unless the previous build is still up to date. @returns its path */
+/** Builds the Debian package, unless the previous build is still up to date. @returns the path of the package */
 export async function debianPackage(): Promise<string> {
   const command = [join(repository, 'scripts/run.mjs'), 'package'];
   const { stdout } = await promisify(execFile)(process.execPath, command, { timeout: 15 * 60_000 });

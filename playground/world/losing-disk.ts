@@ -10,7 +10,7 @@ const mebibyte = 1_024 ** 2;
 
 /**
  * Runs ext4's EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. After that, the file system writes nothing more to
- * its device, neither from the page cache nor from the journal. This is a Perl program, because Node cannot call
+ * its device, neither from the page cache nor from the journal. This is a Perl program, because Node.js cannot call
  * ioctl(2).
  */
 const cutPower =
@@ -22,7 +22,9 @@ export interface LosingDiskPlan {
   readonly mebibytes: number;
   /** Where the file system is mounted. */
   readonly mountPoint: string;
-  /** The host's folders to move onto this disk, including their contents. */
+  /**
+   * The folders of the simulated host to put on this disk. Each is copied there, and the copy is bind-mounted over it.
+   */
   readonly folders: readonly string[];
 }
 

@@ -8,7 +8,7 @@ import { checks, tools } from '../../playground/preflight.mjs';
 import { inRepository } from './checkout.mjs';
 import { Problem } from './problem.mjs';
 
-/** @throws Problem if this Node.js is older than `engines` in package.json allows */
+/** @throws Problem if this Node.js is older than the minimum version in package.json (`engines`) */
 export function requireNode() {
   const { engines } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const oldest = engines.node.replace('>=', '');

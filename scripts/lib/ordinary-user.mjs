@@ -8,8 +8,9 @@ import { runProgram } from './program.mjs';
 const nobody = 65534;
 
 /**
- * Runs one of this project's programs, such as the demo, in the foreground as an unprivileged user. PostgreSQL refuses
- * to run as root. If this process is root, the program runs as the user who called sudo, or else as the user `nobody`.
+ * Runs one of this project's programs, such as the demo, in the foreground as an unprivileged user, because PostgreSQL
+ * refuses to run as root. If this process is root, the program runs as the user who called sudo (or as `nobody` if sudo
+ * was not used).
  * @returns the program's exit status, as a shell would report it
  */
 export async function runAsOrdinaryUser(name, args) {

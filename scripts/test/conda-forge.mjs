@@ -5,7 +5,7 @@ import { say } from '../lib/say.mjs';
 
 /**
  * Installs the given major version of Node.js or PostgreSQL, unless the playground has already cached it.
- * @returns the installation prefix, or undefined if micromamba is missing
+ * @returns the installation prefix, or undefined if a download is needed but micromamba is missing
  * @throws Problem if the installation fails
  */
 export async function fromCondaForge(name, version) {

@@ -1,5 +1,5 @@
-// Checks that each cluster manager (Pacemaker, Patroni) and its tools are mentioned nowhere in src/ except in that
-// manager's folder under src/cluster/.
+// Checks that each cluster manager (Pacemaker, Patroni) and its tools are mentioned only in that manager's folder under
+// src/cluster/. Files outside src/ are not checked.
 // Usage: manager-names.mjs [FILE OR FOLDER IN src/]...
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';

@@ -3,7 +3,7 @@
 /**
  * @typedef {object} Result
  * @property {number} passed
- * @property {string[]} failed names of tests, with the reason
+ * @property {string[]} failed the name of each failed test, and why it failed
  * @property {string[]} skipped names of tests
  * @property {string[]} [complaints] what went wrong besides failed tests; each counts as a failure
  */

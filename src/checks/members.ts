@@ -58,10 +58,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 }
 
 /**
- * Returns the members of the published topology, with the role 'unknown' if the topology is outdated. `pgcm supervise`
- * always publishes the topology and the route together. So if they disagree about the primary, some other program (such
- * as pgsql-cluster-manager) must have moved the primary. In that case, the published addresses are still right, but the
- * roles are not.
+ * Returns the members of the published topology. If the topology is outdated, all roles are set to 'unknown'. `pgcm
+ * supervise` always publishes the topology and the route together. So if they disagree about the primary, some other
+ * program (such as pgsql-cluster-manager) must have moved the primary. In that case, the published addresses are still
+ * right, but the roles are not.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);
@@ -72,7 +72,7 @@ function publishedMembers(facts: Facts): readonly PublishedMember[] {
   return members.map((member) => ({ ...member, role: 'unknown' }));
 }
 
-/** Nodes whose PostgreSQL is not a standby. */
+/** The nodes whose PostgreSQL runs as a primary. */
 function writers({ nodes }: Facts): readonly NodeFacts[] {
   return nodes.filter(({ inspection }) => valueOf(inspection)?.postgres?.inRecovery === false);
 }

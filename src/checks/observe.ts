@@ -42,9 +42,9 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * In some clusters, `pgcm supervise` runs outside the database hosts, and every instance can act for all members.
-   * This flag marks an instance that is down or cannot reach the cluster manager. It is set only if another instance
-   * works, so that a switchover can still go ahead.
+   * Marks a `pgcm supervise` instance that is down or cannot reach the cluster manager, while another instance can
+   * stand in for it. A switchover can still go ahead. This applies only where `pgcm supervise` runs outside the
+   * database hosts, because there every instance can act for all members.
    */
   readonly isSpare?: true;
 }
@@ -236,7 +236,7 @@ export function labelOf({ name, api }: NodeFacts): string {
   return name || api.endpoint;
 }
 
-/** The caller has found no `pgcm supervise` endpoint for one of the members. Returns the explanation for the user. */
+/** Returns a message that explains why no `pgcm supervise` endpoint was found for a member. */
 export function whyNoApi({ nodes }: Facts): string {
   const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
   return silent.length === 0
@@ -250,7 +250,7 @@ export function topologyOf({ nodes }: Facts): Topology | undefined {
   return seen.find(({ quorum }) => quorum) ?? seen[0];
 }
 
-/** The components that a health check covers, apart from the cluster manager. */
+/** A health check covers the cluster manager and these other components. */
 const otherParts: readonly string[] = ['pgbouncer', 'postgres', 'etcd'];
 
 /** The name of the cluster manager, according to the health checks. */
@@ -259,7 +259,7 @@ export function managerName({ nodes }: Facts): string | undefined {
   return parts.find(({ part }) => !otherParts.includes(part))?.part;
 }
 
-/** Lists every member that is the primary according to some node with quorum. A healthy cluster has exactly one. */
+/** Lists the primaries that the nodes with quorum report. A healthy cluster has exactly one primary. */
 export function primariesOf({ nodes }: Facts): readonly string[] {
   const named = nodes.flatMap(({ inspection }) => {
     const topology = valueOf(inspection)?.manager?.topology;

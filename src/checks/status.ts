@@ -138,8 +138,7 @@ function hasEnded(run: string, { lock }: Facts): boolean {
 function unknownIn(facts: Facts): readonly string[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
-  // An endpoint that does not answer could belong to any member. So pgcm can tell that a member has no endpoint only if
-  // all endpoints answer.
+  // If an endpoint does not answer, skip the check for members without an endpoint: it could be theirs.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
   return [
     ...silentInEtcd(facts),
@@ -162,8 +161,8 @@ function routeOf(facts: Facts): ClusterStatus['route'] {
 }
 
 /**
- * When the server with this address became the primary. Undefined if the published topology does not show this server
- * as a running primary.
+ * Returns the time at which the server with this address became the primary. Undefined if the published topology does
+ * not show this server as a running primary.
  */
 function primarySince(facts: Facts, address: string): string | undefined {
   const { primary, members = [] } = valueOf(facts.topology) ?? {};
@@ -171,7 +170,10 @@ function primarySince(facts: Facts, address: string): string | undefined {
   return primary?.state === 'up' && published === address ? primary.since : undefined;
 }
 
-/** When the last successful switchover ended. Undefined if this switchover did not move the primary to `address`. */
+/**
+ * Returns the end time of the last successful switchover. Undefined if this switchover did not move the primary to
+ * `address`.
+ */
 function movedAt(facts: Facts, address: string): string | undefined {
   const last = valueOf(facts.history)?.reports.find(({ outcome }) => outcome === 'done');
   if (last?.to?.address !== address) return undefined;

@@ -34,9 +34,9 @@ export function postgresOptions(
 }
 
 /**
- * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock.
- * Advisory locks are per database, so this connection always uses the `postgres` database, regardless of
- * postgres-database.
+ * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock, which
+ * only excludes sessions in the same database. So it always uses the `postgres` database, and ignores the option
+ * `postgres-database`.
  */
 export function replicationOptions(
   config: Parameters<typeof postgresOptions>[0] & Pick<Config, 'replication-user' | 'replication-password'>,
@@ -47,9 +47,9 @@ export function replicationOptions(
 }
 
 /**
- * Reads the data that shows whether an old primary can become a standby of the new primary: the control file of the old
- * primary, and the timeline histories of both servers. pgcm connects to the new primary over TCP, using the options
- * postgres-user and postgres-port.
+ * Returns a function that reads the control file of an old primary, and the timeline histories of the old and the new
+ * primary. They show whether the old primary can rejoin as a standby. pgcm connects to the new primary over TCP, using
+ * the options postgres-user and postgres-port.
  */
 export function evidenceReader(
   config: PostgresConfig,

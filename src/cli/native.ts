@@ -37,7 +37,10 @@ const ANSWER = 1_000;
 /** How long a single member of etcd may take to answer. */
 const ETCD_ANSWER = 500;
 
-/** The time allowed for one iteration of the loop that manages PostgreSQL. It must cover a clean shutdown. */
+/**
+ * The time allowed for one iteration of the loop that manages PostgreSQL. It must be long enough for a clean shutdown
+ * of PostgreSQL.
+ */
 const LONGEST_TURN = 120_000;
 
 const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';

@@ -196,7 +196,7 @@ function tokensOf(args: readonly string[], offset = 0): readonly Token[] {
 
 /**
  * Returns the error message for an unknown option, without revealing a possible password. `--foo=secret` is shown as
- * `--foo`, and `-psecret` as `-p`. A single-dash word that resembles a known option is not shortened.
+ * `--foo`, and `-psecret` as `-p`. But `-etcd-timeout` is shown in full, because it resembles a known option.
  */
 function unknownOption(arg: string): string {
   const [written = ''] = arg.split('=');

@@ -10,12 +10,12 @@ interface Answer {
 }
 
 /**
- * How long an address is cached. Addresses rarely change, and with some cluster managers each lookup spawns a process.
- * Frequent lookups could slow down a switchover while clients are waiting.
+ * The age at which `refresh` looks up a cached address again. Addresses rarely change, and with some cluster managers
+ * each lookup spawns a process. Frequent lookups could slow down a switchover while clients are waiting.
  */
 const MAX_AGE: Milliseconds = 60_000;
 
-/** If an address could not be read, pgcm tries again after this time. */
+/** How long a failed lookup is cached. */
 const RETRY_AFTER: Milliseconds = 1_000;
 
 /** Caches the addresses of the members. Only `refresh` updates an address that is already cached. */

@@ -13,7 +13,7 @@ const managers = {
   native: async ({ parts }) => new (await import('./native/native.js')).Native(await parts()),
 } satisfies Record<string, (given: Given) => Promise<ClusterManager>>;
 
-/** What a cluster manager needs if pgcm itself runs PostgreSQL on this host. */
+/** The components that an adapter needs if `pgcm supervise` starts and stops PostgreSQL on this host. */
 export type LocalParts = OwnAgentParts;
 
 interface Given {
@@ -26,7 +26,9 @@ export function createManager(name: keyof typeof managers, given: Given): Promis
   return managers[name](given);
 }
 
-/** Creates the default cluster manager, Pacemaker. `pgcm adopt` uses it unless the cluster is native. */
+/**
+ * Creates the adapter for the default cluster manager, Pacemaker. `pgcm adopt` uses it unless the cluster is native.
+ */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);
 }

@@ -17,7 +17,7 @@ export interface FileFindings {
 }
 
 /**
- * Reads the passwords and tokens that are in files, and checks the PEM files that the command uses. This way,
+ * Loads password files and token files into `draft`, and checks the PEM files that the command uses. This way,
  * unreadable files are reported at startup, together with other configuration errors.
  */
 export async function useFiles(
@@ -80,11 +80,11 @@ async function checkPem(path: string, pem: string, signal: AbortSignal): Promise
 export interface TomlFile {
   readonly path: string;
   readonly table: Readonly<Record<string, unknown>>;
-  /** The line of a top-level key, counted from 1. */
+  /** The line number (1-based) of a top-level key. */
   lineOf(key: string): number;
 }
 
-/** @throws PgcmError `usage` if the file is unreadable or not valid TOML (with the position of the syntax error) */
+/** @throws PgcmError with the code `usage` if the file is unreadable or is not valid TOML */
 export async function readTomlFile(path: string, signal: AbortSignal): Promise<TomlFile> {
   const text = await readTextFile(path, signal);
   // The parser is loaded only here, so that `pgcm --help` stays fast.

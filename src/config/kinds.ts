@@ -11,7 +11,7 @@ export type Reading<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly why: string };
 
-/** The type of an option: how its values are read and written. */
+/** The type of an option: how its values are parsed and formatted. */
 export interface Kind<T> {
   /** The placeholder in help texts, such as `DURATION` in `--etcd-timeout DURATION`. It is empty for boolean flags. */
   readonly label: string;
@@ -23,9 +23,9 @@ export interface Kind<T> {
   read(text: string): Reading<T>;
   /** Reads a value that the TOML parser has returned. */
   readToml(value: unknown): Reading<T>;
-  /** Writes the value as TOML. */
+  /** Formats the value as TOML. */
   toToml(value: T): string;
-  /** Writes the value for help texts, without quotes. */
+  /** Formats the value for help texts, without quotes. */
   toText(value: T): string;
 }
 
@@ -82,7 +82,7 @@ export function text({ empty }: { readonly empty: 'allowed' | 'refused' }, label
   );
 }
 
-/** A file or folder. An empty string means "none". */
+/** The path of a file or folder. An empty string, if allowed, means "none". */
 export function path(empty: 'allowed' | 'refused'): Kind<string> {
   return text({ empty }, 'PATH');
 }

@@ -9,8 +9,8 @@ import type { Milliseconds } from './time.js';
 export type Role = 'primary' | 'standby' | 'stopped' | 'unknown';
 
 /**
- * Whether commits wait for this standby. `sync`: the standby has every acknowledged commit. The exception is quorum
- * commit: then the standby may lack the newest commits.
+ * Whether commits wait for this standby. A `sync` standby has every acknowledged commit, except with quorum commit,
+ * where it might lack the newest ones.
  */
 export type SyncState = 'sync' | 'potential' | 'async' | 'unknown';
 
@@ -80,9 +80,8 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. A ClusterManager that polls uses these hints to set its polling rate; others can
- * ignore them. The rate may drop during a promotion, to leave more CPU time for PostgreSQL. The rate is high when
- * clients are waiting for the result.
+ * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. It can poll less often
+ * during a promotion, to leave more CPU time for PostgreSQL, and more often while clients wait for a new view.
  */
 export type ClusterHint =
   /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
@@ -136,7 +135,7 @@ export interface ClusterManager {
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
    * that an administrator made by hand are left alone. Some cluster managers cannot withdraw a request, or are already
-   * acting on it. The call then waits until pgcm's request can no longer stop the primary.
+   * acting on it. In these cases, the call waits until the request can no longer trigger a shutdown of the primary.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
@@ -145,8 +144,8 @@ export interface ClusterManager {
   leftovers(signal: AbortSignal): Promise<readonly string[]>;
 
   /**
-   * Lets the cluster manager start the old primary on this host, now as a standby. The caller has verified that the
-   * data on this host has not diverged from the new primary. Returns when the start is requested.
+   * Asks the cluster manager to restart the old primary on this host as a standby. The caller has verified that the
+   * data on this host has not diverged from the new primary. Does not wait for PostgreSQL to start.
    */
   rejoin(signal: AbortSignal): Promise<void>;
 

@@ -15,8 +15,8 @@ export interface UriOptions {
 const CONNECT_TIMEOUT = 3;
 
 /**
- * A URI for libpq that stays valid when the primary moves. It contains all members. libpq uses the first member that
- * has the right role. Healthy members with this role come first, so that libpq finds one quickly.
+ * A URI for libpq that stays valid when the primary moves. It lists all members, and libpq connects to the first one of
+ * the requested kind (primary or replica). Healthy members of that kind come first, so that libpq finds one quickly.
  */
 export function connectionUri(view: RouteView, options: UriOptions): string {
   const { role, port, user, database } = options;

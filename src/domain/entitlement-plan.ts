@@ -14,13 +14,14 @@ export interface Situation {
   readonly candidates: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;
-  /** Applies while no standby is entitled. If true, all commits wait. If false, the primary commits on its own. */
+  /** Whether commits block while no standby is entitled. If false, the primary then commits without a standby. */
   readonly strict: boolean;
 }
 
 /**
  * The next change to the list of members that may be promoted. "The record" is this list in etcd. "The setting" is
- * synchronous_standby_names. The order of the steps ensures that each listed member has every acknowledged commit.
+ * synchronous_standby_names. Each kind of plan updates the two in an order that ensures that every listed member has
+ * all acknowledged commits.
  *
  *     keep    nothing to change
  *     shrink  remove standbys: change the record first, then the setting

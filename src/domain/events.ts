@@ -1,7 +1,7 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. If an event
- * name below mentions a cluster manager, `managerLog` substitutes the cluster manager in use. For example, a native
- * cluster logs `clusterManagerError` as `native.error`.
+ * The names of all events in the log. They must not change, because administrators filter logs by them. The cluster
+ * manager in names such as `clients.<manager>.migrate` is only a default: `managerLog` replaces it with the one in use.
+ * For example, a native cluster logs `clusterManagerError` as `native.error`.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

@@ -9,7 +9,8 @@ export const yes = (text: string): HealthAnswer => ({ ok: true, text });
 export const no = (text: string): HealthAnswer => ({ ok: false, text });
 
 /**
- * Health checks answer from cached state, and fail if it is older than this, in ms. There are two exceptions: the
- * cached address of the primary never expires (see NodeAnswers), and the proxy's `/readyz` has its own limit.
+ * The maximum age, in ms, of the cached state that health checks use. If the state is older, the checks fail. There are
+ * two exceptions: the cached address of the primary never expires (see NodeAnswers), and the proxy's `/readyz` has its
+ * own limit.
  */
 export const OLDEST_HEARD = 2_000;

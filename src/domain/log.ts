@@ -5,7 +5,7 @@ export type Fields = Readonly<
   Record<string, string | number | boolean | bigint | readonly string[] | undefined>
 >;
 
-/** The log. `event` is for programs, `msg` is for people. */
+/** A structured logger. `event` is a fixed name that programs can match, and `msg` is a text for people. */
 export interface Log {
   info(event: EventName, fields?: Fields, msg?: string): void;
   warn(event: EventName, fields?: Fields, msg?: string): void;
@@ -16,7 +16,7 @@ export interface Log {
 
 const [NAMED_MANAGER = ''] = events.clusterManagerError.split('.');
 
-/** Wraps `log`, so that event names such as `clients.<manager>.migrate` name the cluster manager in use. */
+/** Wraps `log` to put the current cluster manager into event names such as `clients.<manager>.migrate`. */
 export function managerLog(log: Log, manager: () => string | undefined): Log {
   const named = (event: EventName): EventName =>
     event

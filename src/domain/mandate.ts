@@ -1,10 +1,9 @@
 import type { Revision } from './route.js';
 
 /**
- * Only the switchover that holds the failover lock in etcd may change the cluster. So its requests to `pgcm supervise`
- * carry a mandate: the id of the switchover and the etcd revision of its lock. The receiver of the request first checks
- * whether the switchover still holds this lock. Without this check, a switchover that was frozen and has lost its lock
- * could disturb the next switchover.
+ * Identifies the switchover that sends a request to `pgcm supervise`. Only the holder of the failover lock in etcd may
+ * change the cluster, so `pgcm supervise` first checks that the switchover still holds this lock. Without this check, a
+ * switchover that was frozen and has lost its lock could disturb the next switchover.
  */
 export interface Mandate {
   /** The id of the switchover, a UUID. pgcm may also use it to name objects in the cluster manager. */
@@ -24,8 +23,8 @@ export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 /** Checks in etcd whether a request is allowed now. */
 export interface MandateCheck {
   /**
-   * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if a failover of
-   * pgsql-cluster-manager holds the lock. Accepts any other sender if no switchover of pgcm holds the lock.
+   * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if pgsql-cluster-manager holds
+   * the lock. Accepts any other sender unless a pgcm switchover holds the lock.
    * @throws PgcmError with the code `lock-lost` if the request is refused (the message names the lock holder's host).
    * If etcd does not answer, the code is `unavailable` or `timed-out`.
    */

@@ -11,8 +11,8 @@ export interface OutputSettings {
   /** If undefined, the file keeps its permissions. */
   readonly mode: number | undefined;
   /**
-   * The command line that validates the new file. `{file}` stands for the path of the new file. If empty, the check is
-   * skipped.
+   * The command line that validates a newly generated file before it replaces the old one. `{file}` stands for the path
+   * of the new file. If the list is empty, the check is skipped.
    */
   readonly check: readonly string[];
   /**

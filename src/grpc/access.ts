@@ -46,6 +46,7 @@ export function setToken(metadata: grpc.Metadata, token: string): void {
 }
 
 /**
+ * Identifies the caller, and decides what it may do.
  * @throws PgcmError `unauthenticated` if the token is missing or wrong, or if the certificate is missing; `forbidden`
  * if neither `operators` nor `readers` contains a name from the certificate
  */
@@ -58,7 +59,7 @@ export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller 
   if (certificate === undefined) {
     throw new PgcmError(
       'unauthenticated',
-      `${host} sent no client certificate: set api-tls-cert on ${host} to a certificate from the CA in api-tls-ca of ${hostname()}`,
+      `${host} sent no client certificate: set api-tls-cert on ${host} to a certificate signed by the CA that ${hostname()} trusts (api-tls-ca)`,
     );
   }
   const name = [certificate.subject.CN].flat()[0] ?? certificate.subjectaltname ?? certificate.fingerprint256;
@@ -70,7 +71,7 @@ export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller 
   );
 }
 
-/** @throws PgcmError `forbidden` */
+/** @throws PgcmError `forbidden` if the caller has read-only access */
 export function requireOperator({ name, may }: Caller, rpc: string): void {
   if (may === 'everything') return;
   throw new PgcmError(

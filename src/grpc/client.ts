@@ -171,8 +171,8 @@ function changers(
 function pauseMessage({ timeout, expiry }: PauseOrder): object {
   const expiryMs = expiry === 'never' ? 0 : expiry;
   return {
-    // Older servers read only these two fields, which are in whole seconds. Round up, because 0 has a special meaning
-    // for these servers.
+    // Older servers read only `timeout` and `expiry`, which are in whole seconds. Round up, because 0 has a special
+    // meaning for these servers.
     timeout: Math.ceil(timeout / 1_000),
     expiry: Math.ceil(expiryMs / 1_000),
     timeout_ms: span(timeout),

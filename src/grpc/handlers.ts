@@ -37,8 +37,8 @@ const DEFAULT_RESUME_TIMEOUT = 5_000;
 const DEFAULT_REJOIN_TIMEOUT = 60_000;
 
 /**
- * The maximum length of a pause, in ms. It applies even if the request sets `endless`, so that a crashed or malicious
- * caller cannot make clients wait forever.
+ * How long PgBouncer can stay paused at most, in ms. It applies even if the request sets `endless`, so that a crashed
+ * or malicious caller cannot make clients wait forever.
  */
 const LONGEST_PAUSE = 3_600_000;
 
@@ -54,7 +54,7 @@ export interface CallHost {
   readonly begin: (call: Call) => () => void;
 }
 
-/** Handles all calls of the API. Calls that the node does not implement fail with `unsupported`. */
+/** Returns the gRPC handlers of the failover API. Calls that the node does not implement fail with `unsupported`. */
 export function handlers(node: Partial<NodeService>, host: CallHost): Handlers {
   return {
     ...observers(node, (rpc, schema, handle) => handler(rpc, schema, host, handle)),
@@ -260,7 +260,7 @@ function handler<S extends z.ZodType>(
   };
 }
 
-/** @throws PgcmError `usage` for an invalid request */
+/** @throws PgcmError with the code `usage` if the request is invalid */
 function request<S extends z.ZodType>(schema: S, message: unknown, rpc: string): z.output<S> {
   try {
     return parseMessage(schema, message, `the ${rpc} request is not valid`);

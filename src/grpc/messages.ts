@@ -104,8 +104,8 @@ export const rejoinResponse = z.object({
 export const anything = z.object({});
 
 /**
- * The gRPC metadata key for the name of the member that a call is about. It is set only if that member is not on the
- * gRPC server's host.
+ * The gRPC metadata key that says which member a call is about. Callers set it only if that member and the gRPC server
+ * are on different hosts.
  */
 export const MEMBER = 'pgcm-member';
 

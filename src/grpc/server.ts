@@ -79,7 +79,9 @@ export function apiServer(node: Partial<NodeService>, options: ApiServerOptions)
   };
 }
 
-/** Passes connections to the server, always with the newest certificates. */
+/**
+ * Returns a function that hands a new connection to the gRPC server. Each new connection uses the latest certificates.
+ */
 function receiver(
   server: grpc.Server,
   tls: ServerTls | undefined,

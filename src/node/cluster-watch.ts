@@ -6,7 +6,7 @@ import { monotonic } from '../util/clock.js';
 
 /**
  * Remembers the newest view of the cluster (its state as reported by the cluster manager). `addressOf` and `known`
- * return only addresses that the option route-allow permits.
+ * return only addresses within route-allow, the option that restricts where clients may be sent.
  */
 export class ClusterWatch {
   readonly #manager: Pick<ClusterManager, 'follow'>;

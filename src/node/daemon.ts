@@ -71,8 +71,8 @@ interface Publishing {
 }
 
 /**
- * Extra time before ReplicationManager (which manages the synchronous standbys) is considered stuck, because it
- * sometimes has to wait for a slow CHECKPOINT.
+ * ReplicationManager, which manages the synchronous standbys, sometimes waits for a slow CHECKPOINT. It gets this much
+ * extra time before it is considered stuck.
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 

@@ -29,7 +29,7 @@ const INTEREST: Milliseconds = 600_000;
 /**
  * Counts finished switchovers for the metrics. `pgcm failover` exits too soon to be scraped, but it adds a report to
  * the switchover history in etcd. The size of the history cannot serve as a counter, because old reports are deleted.
- * So each `pgcm supervise` counts the new reports itself, from the first time that its metrics are scraped.
+ * So each `pgcm supervise` counts the new reports itself. It starts counting when its metrics are first scraped.
  */
 export class HistoryWatch implements Service {
   readonly name = 'history-watch';
@@ -52,7 +52,10 @@ export class HistoryWatch implements Service {
     return this.#last;
   }
 
-  /** Called at each scrape of the metrics. The history is read only while somebody scrapes the metrics. */
+  /**
+   * Called at each scrape of the metrics. The history is polled only if there has been a recent scrape (see
+   * `interest`).
+   */
   scraped(): void {
     this.#scrapedAt.set(monotonic());
   }

@@ -12,15 +12,15 @@ export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate'>;
 export interface MemberPostgresOptions {
   readonly member: string;
   readonly members: Pick<RemoteMembers, 'probe' | 'inspect'>;
-  /** Returns the member's address. @throws PgcmError if it is unknown or not allowed */
+  /** Returns the member's address. @throws PgcmError if it is unknown, or the option route-allow excludes it */
   readonly address: () => Address;
   /** Returns an SQL client for a server. This option is undefined if pgcm has no PostgreSQL credentials. */
   readonly sql: ((address: Address, port: number) => Sql) | undefined;
 }
 
 /**
- * The PostgreSQL of a member on another host. Its state comes from the cluster manager. pgcm uses SQL only to list open
- * transactions, run checkpoints and terminate sessions.
+ * Gives access to the PostgreSQL server of a remote member. The cluster manager reports the state of the server. pgcm
+ * uses SQL only to list open transactions, run checkpoints and terminate sessions.
  */
 export class MemberPostgres implements Omit<Postgres, 'replication' | 'dataDirectory'> {
   readonly #options: MemberPostgresOptions;

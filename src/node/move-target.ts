@@ -50,7 +50,7 @@ function describeMember({ name, role, syncState, online, unclean, barred }: Memb
  * Verifies that the standby is synchronous now. The information from the cluster manager can be a few seconds old. So
  * this function checks `senders`, the rows of pg_stat_replication on the primary. It matches the standby by
  * application_name or by address.
- * @throws PgcmError `no-sync-standby`
+ * @throws PgcmError with the code `no-sync-standby` if the standby is not streaming synchronously
  */
 export function requireStreamingSync(name: string, address: Address, senders: readonly WalSender[]): void {
   const its = senders.filter((sender) => sender.name === name || sender.address === address);
@@ -59,7 +59,7 @@ export function requireStreamingSync(name: string, address: Address, senders: re
   );
   if (safe) return;
   const found =
-    its.map(({ state, syncState }) => `${state}/${syncState}`).join(', ') || 'no connection of this standby';
+    its.map(({ state, syncState }) => `${state}/${syncState}`).join(', ') || 'no row for this standby';
   throw new PgcmError(
     'no-sync-standby',
     `${name} (${address}) is not a synchronous standby that streams from this primary: pg_stat_replication shows ${found}`,

@@ -130,7 +130,7 @@ export class SuperviseNode implements NodeService {
     );
     await granted.stillGood();
     // Normally checkpoint() has already called `onPrepared`. But the switchover may have skipped the checkpoint, or
-    // supervise may have been restarted since then.
+    // `pgcm supervise` may have been restarted after the checkpoint.
     if (isHere && mandate !== undefined) onPrepared(mandate);
     if (isHere) onDemotion();
     await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal);
@@ -145,17 +145,17 @@ export class SuperviseNode implements NodeService {
     const { manager, cluster, postgres } = this.#parts;
     const local = await manager.localName(signal);
     const recent = cluster.recent(RECENT);
-    // `recent` is a cached state of the cluster, and can be more than a second old. On the primary's node, that is good
-    // enough to accept a target, because the target is verified again before the move. Before refusing a target, ask
-    // the cluster manager again: the standby may have become ready in the meantime.
+    // `recent` comes from a cache, and can be more than a second old. If it shows a suitable target and this node is
+    // the primary, use it: the target is verified again before the move. Otherwise, ask the cluster manager for the
+    // current state, because a standby may have become ready in the meantime.
     const seen = recent && findTarget(recent.topology, member);
     const isEnough = seen && cluster.known(seen.name) !== undefined && isPrimary(local, recent.topology);
     const view = isEnough ? recent : await manager.look(signal);
     const { name } = moveTarget(view.topology, member);
     const address = cluster.addressOf(name, view);
     const isHere = isPrimary(local, view.topology);
-    // The target must be a streaming synchronous standby, unless asynchronous targets are allowed. In that case,
-    // `manager.switchover` waits for the target to catch up.
+    // Normally, the target must be a streaming synchronous standby. If asynchronous targets are allowed,
+    // `manager.switchover` waits for the target to catch up instead.
     if (isHere && view.topology.asyncTargets !== true) {
       requireStreamingSync(name, address, await postgres.senders(signal));
     }

@@ -27,7 +27,7 @@ export interface OrphanRejoinOptions {
   readonly log: Log;
   /** The timeout for one request to etcd. */
   readonly etcdTimeout: Milliseconds;
-  /** The time between two checks. By default 5 s. */
+  /** How often to check whether the old primary needs to be started. By default every 5 s. */
   readonly interval?: Milliseconds;
 }
 
@@ -42,14 +42,14 @@ const GIVE_UP_AFTER: Milliseconds = 120_000;
 /** A switchover that moves the primary away from this node. */
 interface Served {
   readonly switchover: string;
-  /** When supervise first saw that the failover lock was free. Undefined until then. */
+  /** When `pgcm supervise` first saw that the failover lock was free. Undefined until then. */
   lockLostAt: Milliseconds | undefined;
 }
 
 /**
- * Starts the old primary as a standby if `pgcm failover` died before it could do so. Otherwise PostgreSQL on this node
- * would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has not diverged
- * from the new primary.
+ * Starts the old primary as a standby if `pgcm failover` died before its `rejoin` step. Otherwise PostgreSQL on this
+ * node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has not
+ * diverged from the new primary.
  *
  * This class learns of a switchover when that switchover asks this node to run a checkpoint or to move the primary.
  */

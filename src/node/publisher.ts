@@ -57,8 +57,8 @@ export interface PublisherOptions {
 /** An attempt to get a view of the cluster, and the published route that was known when the attempt began. */
 type Look = ViewAttempt & {
   /**
-   * The route as it was known when the attempt began. A write succeeds only if the route in etcd has not changed since
-   * then. So an old view can never overwrite a newer route, even if this process was frozen for a long time.
+   * The route as it was known when the attempt began. A new route is written only if etcd still holds this one. So an
+   * old view can never overwrite a newer route, even if this process was frozen for a long time.
    */
   readonly before: RouteReading | undefined;
 };
@@ -69,7 +69,7 @@ export class Publisher implements Service {
   readonly #options: PublisherOptions;
   readonly #promotion: OwnPromotion;
   readonly #problems = new LogOnce();
-  /** The values read from the route's key, oldest first. `#see` picks `Look.before` from them. */
+  /** Recent values of the route, oldest first. They show which route was known when a view was requested. */
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
   #publishedAt: Milliseconds | undefined;
   #newest: Look | undefined;
@@ -77,15 +77,15 @@ export class Publisher implements Service {
   #seen: Look | undefined;
   readonly #decideAgain = new WakeUp();
   /**
-   * Increases when etcd reports a route, and when PostgreSQL changes its role. If a failed write is waiting to be
-   * retried, an increase triggers the retry at once.
+   * A counter that increases when etcd reports a route, and when PostgreSQL changes its role. If a failed write is
+   * waiting to be retried, an increase triggers the retry at once.
    */
   readonly #news = new Latest(0);
   /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
   /**
-   * The primary, if it is on another node and its address is not published yet. Normally, `pgcm supervise` on that node
-   * publishes the address.
+   * Tracks how long another node has been the primary without being published. Normally, that node publishes its own
+   * address.
    */
   #difference: { readonly name: string; readonly revision: bigint; readonly since: Milliseconds } | undefined;
   #localName: string | undefined;
@@ -142,7 +142,8 @@ export class Publisher implements Service {
     this.#isUrgent = true;
     this.#news.set(this.#news.value + 1);
     this.#decideAgain.now();
-    // If there is already a view, the publishing loop tries that view first. Getting a new view would take longer.
+    // Request a view now only if none is cached. Otherwise the publishing loop tries the cached view first, which is
+    // faster.
     if (this.#newest === undefined) this.#options.manager.hint('clients-wait');
   }
 
@@ -311,7 +312,7 @@ export class Publisher implements Service {
   #remember(reading: RouteReading): void {
     const heardAt = monotonic();
     const { published } = this;
-    // The etcd watch also reports this process's own writes. They must not update the timestamp a second time.
+    // The etcd watch also reports this process's own writes. These reports must not reset `#publishedAt`.
     if (published?.kind !== reading.kind || revisionOf(published) !== revisionOf(reading)) {
       this.#publishedAt = heardAt;
     }
@@ -351,9 +352,8 @@ export class Publisher implements Service {
 }
 
 /**
- * Whether the published route has this address. If etcd was restored since the last reading, the answer is no, so that
- * the route is written again. The proxies wait for this write, because a route from a backup may point to an old
- * primary.
+ * Whether the published route has this address. Returns false if etcd has just been restored from a backup, so that the
+ * route is written again. The proxies wait for this write, because a route from a backup may point to an old primary.
  */
 function leadsTo(reading: RouteReading, address: Address): boolean {
   return reading.kind === 'route' && reading.route.address === address && reading.restored !== true;

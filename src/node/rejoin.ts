@@ -24,7 +24,9 @@ export interface RejoinParts {
 
 const INTERVAL: Milliseconds = 250;
 
-/** If PostgreSQL seems to be stopping for longer than this, pgcm assumes that PostgreSQL has crashed. */
+/**
+ * How long to wait for the old primary to finish its shutdown. After that, pgcm assumes that PostgreSQL has crashed.
+ */
 const STOPPING: Milliseconds = 10_000;
 
 /** The state of PostgreSQL on this node. */
@@ -52,7 +54,7 @@ export class Rejoin {
     const { log, manager, interval = INTERVAL } = this.#parts;
     const began = monotonic();
     await pass();
-    // If pgcm runs PostgreSQL, it starts the old primary as a standby automatically.
+    // If pgcm itself is the cluster manager, the old primary restarts as a standby without a request.
     const isAutomatic = manager.builtIn !== undefined;
     let isRequested = isAutomatic;
     let lastProblem = 'pgcm has not checked PostgreSQL yet';
@@ -169,10 +171,10 @@ export class Rejoin {
 }
 
 /**
- * Returns the commands that repair the data. Run them as root on this node. They do no harm if PostgreSQL has been
- * started in the meantime: pg_rewind refuses to work, and `mv` does not run, because postmaster.pid exists. Before
- * pg_basebackup, `mv` adds a timestamp suffix to the name of the old data directory. If a directory of that name
- * exists, -T keeps `mv` from moving the old one into it.
+ * Returns the repair commands, which an administrator runs as root on this node. They either run pg_rewind, or rename
+ * the data directory and run pg_basebackup. They do no harm if PostgreSQL has been started in the meantime: pg_rewind
+ * refuses to run, and the rename is skipped. Without -T, `mv` could move the data directory into an existing directory
+ * instead of renaming it.
  */
 function restore(remedy: UnsafeRejoin['remedy'], directory: string, { address }: Located): readonly string[] {
   if (remedy === 'rewind') {

@@ -27,7 +27,7 @@ export class PgBouncerIni implements BouncerConfig {
   /** The content of pgbouncer.ini, or undefined if it is not known. */
   #text: string | undefined;
   #leads: Leads | undefined;
-  /** Writes run one after the other. */
+  /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
 
   private constructor(options: PgBouncerIniOptions, file: TemplateFile) {
@@ -109,7 +109,7 @@ function mayLead(template: Template): PauseScope {
 function scopeOf(all: readonly Leads[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
-  // If pgbouncer.ini contains no database that points to the primary, the databases must be in an %include file. pgcm
-  // does not read that file, so it pauses all databases.
+  // If no database in pgbouncer.ini points to the primary, those that do are presumably in an %include file. pgcm does
+  // not read that file, so it pauses all databases.
   return names.size === 0 ? 'all' : [...names];
 }

@@ -20,7 +20,7 @@ export interface WrittenRoute {
 }
 
 /**
- * RELOAD undoes all SET commands from the admin console. This hook runs after each successful RELOAD to reapply them.
+ * RELOAD undoes all SET commands from the admin console. This hook reapplies them after each successful RELOAD.
  */
 export type AfterReload = (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
 

@@ -22,7 +22,7 @@ export interface ClientListOptions {
   readonly bouncers: readonly Bouncer[];
   /** The address of the primary, or undefined if it is unknown. */
   readonly primary: () => Address | undefined;
-  /** Fetches from the primary the database roles that clients log in as. */
+  /** Queries the primary for the login roles of the clients. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets them. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
@@ -36,8 +36,8 @@ const INTERVAL: Milliseconds = 5_000;
 const FAILURES = 4;
 
 /**
- * Copies the roles and their password hashes from PostgreSQL to PgBouncer. The alternative is auth_query, with which
- * PgBouncer asks PostgreSQL at each login. But then nobody could log in while the primary moves.
+ * Copies the roles and their password hashes from PostgreSQL to PgBouncer. pgcm does not use auth_query: PgBouncer
+ * would query PostgreSQL at each login, so nobody could log in during a switchover.
  */
 export class ClientList implements Service {
   readonly name = 'list of clients';

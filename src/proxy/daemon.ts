@@ -29,7 +29,7 @@ export interface ProxyParts {
   readonly requests: PauseRequests;
   readonly registration: Registration<ProxyState>;
   readonly bouncers: readonly Bouncer[];
-  /** pgbouncer.ini, see pgbouncer/pgbouncer-ini.ts. */
+  /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
   readonly config: BouncerConfig;
   readonly replicas: ReplicaRules;
   /** Config files of other programs, such as HAProxy. */
@@ -75,8 +75,8 @@ export interface ProxyDaemon {
 }
 
 /**
- * How long clients wait for a new primary, if hold-timeout is `auto` and pgcm does not know how long a failover takes
- * in this cluster.
+ * The fallback for hold-timeout=auto: how long clients wait for a new primary if the cluster's failover time is
+ * unknown.
  */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 

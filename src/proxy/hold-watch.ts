@@ -23,11 +23,11 @@ import type { VerifiedRoute } from './route-applier.js';
 export interface HoldWatchOptions {
   readonly verified: Latest<VerifiedRoute | undefined>;
   readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status'>;
-  /** The pause of a switchover. While it lasts, the primary is not probed. */
+  /** Whether a switchover has paused the clients of this proxy. The primary is not probed during such a pause. */
   readonly pause: Latest<ProxyPause>;
   readonly probe: LifeProbe;
   readonly isLost: () => boolean;
-  /** Closes the connections of this host to a primary that is lost or was replaced. The promise never rejects. */
+  /** Closes this host's connections to a lost or replaced primary. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
   /** The option probe-interval. */
   readonly interval: Milliseconds;
@@ -55,8 +55,8 @@ const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 /**
  * Probes the primary. While the primary accepts no clients, PgBouncer holds its clients: they wait instead of getting
  * errors. Without a hold, the errors would continue even after the failover, until PgBouncer retries its login. A hold
- * starts when a probe fails, or when the primary closes the connection of the probe. Other signs of trouble only cause
- * a probe, so a false alarm does not pause anybody.
+ * starts when a probe fails, or when the primary closes the probe's connection. Other signs of trouble only trigger an
+ * extra probe, so a false alarm does not pause anybody.
  */
 export class HoldWatch implements Service {
   readonly name = 'hold';
@@ -78,8 +78,8 @@ export class HoldWatch implements Service {
   /** The route that was probed last. It does not change while a switchover or the API pauses the clients. */
   #followed: Route | undefined;
   /**
-   * The number of consecutive unanswered probes. After pgcm has closed the connections to the primary, it sets this to
-   * -Infinity, so that it does not close them again.
+   * The number of consecutive unanswered probes. `#closeConnections` sets it to -Infinity, so that the connections to
+   * an unresponsive primary are closed only once.
    */
   #silences = 0;
   /** True if the primary has closed the probe connection, and run() has not handled that yet. */

@@ -67,7 +67,7 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     ),
     gauge(
       'pgcm_hold_over',
-      'Whether hold-timeout has passed without a primary. Then clients get errors until a primary accepts them.',
+      'Whether the primary has been unavailable for longer than hold-timeout. If so, clients get errors instead of waiting.',
       () => hold.state.value.kind === 'over',
     ),
     gauge(

@@ -16,11 +16,14 @@ export class PublishedRoute {
   readonly #topology: Latest<PublishedTopology | undefined>;
   readonly #onNew: () => void;
   readonly #log: Log;
-  /** The route found in etcd after a restore from backup. It is not used yet, as it may point to a former primary. */
+  /**
+   * The route found after etcd was restored from a backup. It may point to a former primary, so the proxy ignores it
+   * until `#confirm()` accepts it.
+   */
   #unconfirmed: Route | undefined;
   #since: Milliseconds | undefined;
 
-  /** @param topology the newest published state of the cluster that this proxy has read */
+  /** @param topology the latest cluster state (members and primary) that this proxy has read from etcd */
   constructor(
     routes: RouteStore,
     topology: Latest<PublishedTopology | undefined>,
@@ -66,9 +69,10 @@ export class PublishedRoute {
   }
 
   /**
-   * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps its
-   * current address until `pgcm supervise` has published the route again. The restore has also rewound etcd's revision
-   * counter, so new routes would look stale. To prevent this, the proxy lowers the revision of its current route too.
+   * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps pointing
+   * to the same server until `pgcm supervise` has published the route again. The restore has also rewound etcd's
+   * revision counter, so new routes would look stale. To prevent this, the proxy lowers the revision of its current
+   * route too.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);

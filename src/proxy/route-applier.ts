@@ -50,7 +50,7 @@ export type RouteState =
 
 export interface RouteApplierOptions {
   readonly routes: RouteStore;
-  /** All PgBouncers read the same config file. */
+  /** The PgBouncers on this host. They all read the same config file. */
   readonly bouncers: readonly Bouncer[];
   readonly config: BouncerConfig;
   /** The values for the template of the config file. */
@@ -58,7 +58,7 @@ export interface RouteApplierOptions {
   /** The newest published state of the cluster that this proxy has read. */
   readonly newest?: Latest<PublishedTopology | undefined>;
   readonly log: Log;
-  /** The longest delay between two attempts (pgbouncer-retry-interval). */
+  /** The longest delay between two attempts to apply a route (the option pgbouncer-retry-interval). */
   readonly retryInterval: Milliseconds;
   /** How often the PgBouncers are checked while nothing changes; by default every 3 s. */
   readonly lookInterval?: Milliseconds | undefined;
@@ -70,8 +70,8 @@ export interface RouteApplierOptions {
 }
 
 /**
- * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the retry delay
- * stays below 5 s, even if pgbouncer-retry-interval is longer. The retry itself adds only a few milliseconds.
+ * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the retry delay is
+ * capped at 3 s, even if the option pgbouncer-retry-interval is longer. The retry itself takes only a few milliseconds.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
@@ -87,7 +87,10 @@ const LOOK_INTERVAL: Milliseconds = 3_000;
  */
 const STANDBY_INTERVAL: Milliseconds = 3_000;
 
-/** Created in advance, because constructing an error is slow, and clients are waiting when a new route arrives. */
+/**
+ * The error that aborts the work on an outdated route. It is created in advance, because constructing an error is slow
+ * and would delay the clients that wait for the new route.
+ */
 const NEWER = new PgcmError('aborted', 'there is a newer route');
 
 /** Writes each new route to pgbouncer.ini, reloads every PgBouncer of this host, and checks the result. */
@@ -134,7 +137,7 @@ export class RouteApplier implements Service {
     return this.#published.since;
   }
 
-  /** When all PgBouncers last pointed to the published primary, or undefined if they never have. */
+  /** The last time that all PgBouncers were seen pointing to the published primary. Initially undefined. */
   get ledAt(): Milliseconds | undefined {
     return this.#ledAt;
   }
@@ -170,7 +173,7 @@ export class RouteApplier implements Service {
       const number = attempt;
       const succeeded = await withEither(signal, this.#turn.signal, (on) => this.#attempt(route, number, on));
       attempt = succeeded ? 0 : attempt + 1;
-      // `latest.changed` below does not report a route that arrived during the attempt.
+      // Check whether a new route arrived during the attempt. `latest.changed` below would miss it.
       if (latest.value !== route) {
         attempt = 0;
         continue;

@@ -24,7 +24,7 @@ export interface Departure {
   readonly signal: AbortSignal;
 }
 
-/** @throws PgcmError `refused` if the host is the primary, or is being promoted */
+/** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advice: string): Promise<void> {
   const record = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
   if (record.kind !== 'record') return;
@@ -33,7 +33,10 @@ async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advic
   throw new PgcmError('refused', `${name} is the primary of the cluster. ${advice}`);
 }
 
-/** Deletes the member and proxy entries of a host in etcd. Also removes the host from the etcd cluster. */
+/**
+ * Deletes the etcd keys that list a host as a database node or proxy. If pgcm manages etcd, also removes the host's
+ * etcd user and etcd member.
+ */
 async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): Promise<void> {
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const admin = new EtcdAdmin(etcd);
@@ -115,8 +118,8 @@ export function leaveSteps(given: Departure, data: string, system: System): read
 }
 
 /**
- * Removes a host that is lost. @throws PgcmError `refused` if pgcm still runs on the host, or if etcd still lists the
- * host as the primary
+ * Removes a lost host from the cluster. Throws a PgcmError with the code `refused` if the host is unknown, still runs
+ * pgcm, or is still listed in etcd as the primary.
  */
 export async function removeHost(given: Departure): Promise<void> {
   const { name, etcd, isExternalEtcd, log, signal } = given;

@@ -36,7 +36,10 @@ export async function waitForPrimary(system: System, port: number, signal: Abort
   await until('waiting until PostgreSQL is the primary', 60_000, isPrimary, LOOK, signal);
 }
 
-/** Waits until this standby receives WAL from the primary. Copying a large database can take hours. */
+/**
+ * Waits until this standby receives WAL from the primary. Before that, it must copy the data of the primary, which can
+ * take hours.
+ */
 export async function waitForCopy(
   store: Pick<CoordinationStore, 'read'>,
   member: string,
@@ -58,9 +61,9 @@ const PROTECT_PASSWORDS = `
   SET password_encryption = 'scram-sha-256';`;
 
 /**
- * Creates the roles for applications and for `pgcm proxy`. Also creates the function pgcm.clients, which selects the
- * roles whose password hashes are copied to PgBouncer. An administrator can redefine pgcm.clients to select other
- * roles.
+ * Creates the role for `pgcm proxy`, and the role and database `app` for applications. Also creates the function
+ * pgcm.clients, which selects the roles whose password hashes are copied to PgBouncer. An administrator can redefine
+ * pgcm.clients to select other roles.
  */
 export async function createRoles(
   system: System,

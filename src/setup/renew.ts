@@ -27,7 +27,7 @@ export interface Renewal {
   readonly signal: AbortSignal;
 }
 
-/** Renews the certificate of this host before it expires, and adds new etcd members to the configuration. */
+/** Renews the certificate of this host before it expires, and updates `etcd-endpoints` in the config file. */
 export async function renew(given: Renewal): Promise<void> {
   const { system, isExternalEtcd, say, signal } = given;
   if (!isExternalEtcd) await noteEndpoints(given);

@@ -36,7 +36,7 @@ export function describeDryRun({ from, to, steps, findings, refusals, expected }
   steps.forEach(({ name, text }, index) => lines.push(`  ${index + 1}. ${name}: ${text}`));
   for (const finding of refusals) lines.push(`  ${describeWeighed(finding, false)}`);
   if (findings.length > 0) lines.push('Other findings:');
-  // These findings do not block the failover: they are either non-blocking or overridden by --force.
+  // These findings are not serious enough to block the failover, or --force has overridden them.
   for (const finding of findings) lines.push(`  ${describeWeighed(finding, true)}`);
   const span = (ms: number): string => formatDuration(Math.round(ms));
   lines.push(

@@ -39,7 +39,7 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
 }
 
 /**
- * If a proxy or node has one of these findings, a switchover with --force does not wait for it to pause its clients.
+ * With --force, a switchover does not wait for a proxy or node with one of these findings to confirm the pause.
  */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
@@ -106,7 +106,7 @@ export async function examineUntilSettled(
   }
 }
 
-/** Adds the time that pgcm has waited to the text of each blocking finding. */
+/** Appends "pgcm waited ..." to each blocking finding whose kind is listed in `settling`. */
 function addWaited(
   context: SwitchoverContext,
   refusals: readonly Finding[],

@@ -33,8 +33,8 @@ export interface Step<C> {
    */
   readonly undoes?: string;
   /**
-   * True if this step only checks the cluster or takes the failover lock. If the step fails with the error code
-   * `refused` or `lock-held`, the outcome of the switchover is `refused`.
+   * True for the steps that can refuse a switchover: checking the cluster, and taking the failover lock. If such a step
+   * fails with the error code `refused` or `lock-held`, the outcome of the switchover is `refused`.
    */
   readonly refuses?: true;
   /**
@@ -47,7 +47,10 @@ export interface Step<C> {
    * the user how much longer they may have to wait.
    */
   readonly timeout?: (context: C) => Milliseconds;
-  /** @param signal is aborted by Ctrl-C or by the loss of the lock. It is never aborted if `cleanup` is set. */
+  /**
+   * @param signal aborted if the user presses Ctrl-C or pgcm loses the failover lock. It is never aborted if `cleanup`
+   * is set.
+   */
   run(context: C, signal: AbortSignal): Promise<void>;
 }
 

@@ -13,8 +13,9 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * pgcm asks the target (the future primary) whether it accepts writes, even before etcd names it as primary. This probe
- * is a long poll: the target answers as soon as it is promoted, or after this time at the latest.
+ * How long the target (the future primary) may delay its answer to an early probe. An early probe asks whether the
+ * target accepts writes, before etcd names it as primary. It is a long poll, which returns as soon as the target is
+ * promoted.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
@@ -85,7 +86,9 @@ class TargetProber {
   }
 }
 
-/** @throws PgcmError `conflict` if another node became primary */
+/**
+ * Waits until the route points to the target. @throws PgcmError with the code `conflict` if a third node became primary
+ */
 async function untilPublished(
   { watched, routes, pausing }: SwitchoverContext,
   target: Located,
@@ -105,7 +108,9 @@ async function untilPublished(
   }, signal);
 }
 
-/** Waits until the target accepts writes. This can happen after the route in etcd has changed. */
+/**
+ * Waits until the target accepts writes. The target can still be read-only when the route in etcd already points to it.
+ */
 async function untilTakesWrites(
   context: SwitchoverContext,
   target: Located,

@@ -23,7 +23,7 @@ import { promisify } from 'node:util';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { abortError } from '../util/deadline.js';
 
-/** The default mode of a new file. It is not world-readable, because the file may contain passwords. */
+/** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
 
 /** A temporary file older than this counts as abandoned, even if the process that created it is still running. */
@@ -60,10 +60,11 @@ export interface Replacing {
  * disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
  *
  * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
- * this write during a switchover. Only calls that could block on a stalled disk are asynchronous.
+ * this write during a switchover. Only the calls that are most likely to block on a stalled disk are asynchronous.
  *
  * @param signal if it is aborted before the rename, the old file stays in place
- * @throws PgcmError `unavailable` if the file could not be replaced, or if a step after the replacement failed
+ * @throws PgcmError with the code `unavailable` if the file could not be replaced, or if a step after the replacement
+ * failed
  */
 export async function writeConfigFile(
   path: string,
@@ -208,7 +209,7 @@ function temporaryPrefix(target: string): string {
   return `.${basename(target)}.pgcm-`;
 }
 
-/** Deletes abandoned temporary files beside the target. Call this only once the target is up to date. */
+/** Deletes abandoned temporary files beside the target. The target must already be up to date. */
 async function removeStaleTemporaries(target: string): Promise<void> {
   try {
     await removeStaleBeside(target);

@@ -155,7 +155,7 @@ function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk):
     shape = shape?.kind === 'fields' && Object.hasOwn(shape.fields, part) ? shape.fields[part] : undefined;
     key = `${key}.${part}`;
   }
-  // A path may end at an object only if that object is optional, so that {{#if Sync}} can test whether it exists.
+  // Reject a path that names a whole object. Optional objects are the exception, so that {{#if Sync}} works.
   if (shape === undefined || (shape.kind === 'fields' && shape.optional !== true)) throw unknown();
   used.add(path.original);
   if (at === 0 && parts[0] !== undefined) used.add(parts[0]);

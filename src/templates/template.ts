@@ -18,7 +18,7 @@ export interface Template {
  * For the other template variables, see template-names.ts. Nothing is HTML-escaped.
  *
  * @param name the file name to show in error messages
- * @throws PgcmError `bad-template`, with a message of the form `FILE:LINE:COLUMN: reason`
+ * @throws PgcmError with the code `bad-template`. The message usually has the form `FILE:LINE:COLUMN: reason`
  */
 export function compileTemplate(source: string, name: string): Template {
   const { text, hasGoComment, goOnly } = fromGoTemplate(source);
@@ -93,8 +93,8 @@ function parseErrorText(error: unknown): string {
   const message = error instanceof Error ? error.message : describeError(error);
   const [, got] = /got '(\w+)'$/.exec(message) ?? [];
   const found: Readonly<Record<string, string>> = {
-    EOF: 'the template ends with a {{...}} or a {{#block}} that is not closed',
-    INVALID: 'a character is not allowed inside {{...}}, or the closing }} is missing',
+    EOF: 'a {{...}} or a {{#block}} is not closed before the end of the template',
+    INVALID: 'there is an invalid character inside {{...}}, or the closing }} is missing',
     OPEN_ENDBLOCK: 'this {{/block}} has no beginning',
     INVERSE: 'this {{else}} is outside of a block, or is the second {{else}} of its block',
     CLOSE: 'a name is missing before the }}',

@@ -13,7 +13,7 @@ const KILL_GRACE: Milliseconds = 500;
 export interface ExecOptions {
   readonly signal: AbortSignal;
   readonly timeout: Milliseconds;
-  /** The program is killed if it prints more characters than this. */
+  /** The program is killed if its stdout or its stderr exceeds this many characters. */
   readonly maxOutput?: number;
   /** Text to send to the program's standard input. */
   readonly input?: string;
@@ -32,8 +32,8 @@ export interface ExecResult {
 /**
  * Runs a program without a shell and waits for it to exit. After a timeout or an abort, kills its whole process group.
  *
- * @throws PgcmError `unavailable` if the program cannot be started or dies from a signal; `timed-out` on timeout;
- * `aborted` on abort; `invalid-answer` if the output exceeds maxOutput (default: about 4 million characters)
+ * @throws PgcmError with the code `unavailable` if the program cannot be started or dies from a signal; `timed-out` on
+ * timeout; `aborted` on abort; `invalid-answer` if the output exceeds maxOutput (default: about 4 million characters)
  */
 export function exec(file: string, args: readonly string[], options: ExecOptions): Promise<ExecResult> {
   const what = nameOf(file, args, options);

@@ -21,8 +21,8 @@ export class Latest<T> {
   }
 
   /**
-   * Waits up to `ms` milliseconds for the next `set()`. Earlier changes are not reported. To avoid missing one, check
-   * `value` first, then call `changed()` with no `await` in between.
+   * Waits up to `ms` milliseconds for the next `set()`. Earlier changes are not reported. To avoid missing a change,
+   * check `value` first, then call `changed()` with no `await` in between.
    */
   changed(ms: number | undefined, signal: AbortSignal): Promise<'changed' | 'timed-out' | 'aborted'> {
     return anyChanged([this], signal, ms);

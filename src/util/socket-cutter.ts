@@ -23,7 +23,7 @@ export class SocketCutter {
     this.#log = log;
   }
 
-  /** Never rejects. */
+  /** Kills all connections to `address` on the configured port. Logs the first failure, and never throws. */
   async cut(address: Address, signal: AbortSignal): Promise<void> {
     const host = address.includes(':') ? `[${address}]` : address;
     const argv = ['--no-header', '--tcp', '--numeric', '--kill', 'dst', `${host}:${this.#port}`];

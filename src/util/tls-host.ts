@@ -2,8 +2,8 @@ import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 
 /**
- * A placeholder TLS server name (SNI), used when the host is given as an IP address. Without this name, gRPC would send
- * the IP address. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the name.
+ * A placeholder TLS server name (SNI), used when the host is given as an IP address. Without it, gRPC would send the IP
+ * address as the server name. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the name.
  */
 const NO_NAME = 'address.invalid';
 

@@ -43,7 +43,7 @@ describe('pgcm cleanup on a real cluster', () => {
   }
 
   it('resumes paused clients only after pgcm failover has been killed', async () => {
-    // `pgcm failover` gets stuck in the step `pause`, because this step waits for the open transaction.
+    // Leave a transaction open, so that `pgcm failover` gets stuck in the step `pause`.
     const session = await Session.open(cluster.playground, 'pg01');
     try {
       await session.query('create table held(id int); begin; insert into held values (1)');

@@ -32,8 +32,8 @@ export class Cluster {
 
   /**
    * Starts a new cluster. Each test file must use a different `name`, which becomes the name of the playground.
-   * @param options By default, pgcm runs PostgreSQL. That starts faster than Pacemaker or Patroni, and needs less CPU
-   * time. If `agent` is set, Pacemaker runs PostgreSQL with that resource agent.
+   * @param options The default is a native cluster, which starts faster and needs less CPU time than a cluster with
+   * Pacemaker or Patroni. If `agent` is set, Pacemaker runs PostgreSQL with that resource agent.
    */
   static async up(name: string, options: UpOptions = {}): Promise<Cluster> {
     const cluster = options.agent === undefined ? 'native' : 'pacemaker';
@@ -119,7 +119,8 @@ export class Cluster {
   }
 
   /**
-   * Returns the etcd keys of the failover lock: one for the process that holds it, and one for each waiting process.
+   * Returns the etcd keys of the failover lock, which prevents concurrent switchovers. There is one key for the holder
+   * of the lock, and one for each waiting process.
    */
   async locks(): Promise<readonly string[]> {
     const keys = await this.etcdctl('get', '--prefix', '--keys-only', '/master/');
@@ -135,8 +136,8 @@ export class Cluster {
   }
 
   /**
-   * Waits until the cluster manager reports a primary. With its stock pgsql resource agent, Pacemaker reports a new
-   * primary only some time after the promotion.
+   * Waits until the cluster manager reports a primary. With the stock agent, Pacemaker takes a while to report a
+   * promotion.
    */
   async primary(): Promise<string> {
     let primary: string | undefined;

@@ -115,7 +115,7 @@ describe('a daemon whose dependency fails', () => {
     await assertStayedUp();
   });
 
-  it('clients still reach the primary during an etcd outage, and supervise publishes the route again afterwards', async () => {
+  it('clients still reach the primary during an etcd outage, and supervise can repair the route once etcd is back', async () => {
     const mark = await cluster.logMark('app01', 'pgcm-proxy');
     for (const name of cluster.nodes) await cluster.service(name, 'stop', 'etcd');
     await eventually(

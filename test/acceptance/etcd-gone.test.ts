@@ -17,7 +17,7 @@ const statementEveryMs = 1_000;
 /**
  * The time limit for the proxies to register in etcd after the outage, and to apply a new route (the primary's
  * address). They normally need less than 2 s, and the test prints the actual time. The limit leaves headroom for a busy
- * machine, but still catches a reconnect backoff that grows far beyond 500 ms.
+ * machine, but still catches a reconnect backoff that keeps growing during the outage.
  */
 const convergedWithinMs = 5_000;
 /**

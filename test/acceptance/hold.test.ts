@@ -145,7 +145,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
 });
 
 interface Reader {
-  /** When the client got each answer. These times can be compared with `machineClock()`. */
+  /** The time of each answer, according to `machineClock()`. */
   readonly answers: readonly number[];
   stop(): void;
 }

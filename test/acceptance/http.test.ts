@@ -62,7 +62,7 @@ describe('health checks and metrics on a real cluster', () => {
     return { primary, third };
   }
 
-  /** Reads the metrics of a daemon. Returns the value in the first line that begins with `sample`. */
+  /** Scrapes a daemon, and returns the value of the first metric line that starts with the given text. */
   async function metric(node: string, port: number, sample: string): Promise<number | undefined> {
     const { body } = await ask(node, port, '/metrics');
     const line = body.split('\n').find((one) => one.startsWith(sample));
@@ -164,8 +164,8 @@ describe('health checks and metrics on a real cluster', () => {
     await sql(third, 'select pg_wal_replay_pause()');
     try {
       await sql(primary, 'create table behind as select generate_series(1, 20000) as n');
-      // Retry: on a busy machine, the state that `pgcm supervise` has cached can be briefly stale. While it is, all
-      // three requests below get 503.
+      // Retry: on a busy machine, the state that `pgcm supervise` has cached can be briefly stale. During that time,
+      // all three requests below get 503.
       const isBehindForSome = async (): Promise<boolean> => {
         const strict = await ask(third, SUPERVISE, '/replica?lag=100kB');
         const others = await Promise.all(
@@ -180,7 +180,7 @@ describe('health checks and metrics on a real cluster', () => {
       await eventually(isBehindForSome, {
         limit: 30_000,
         every: 200,
-        what: 'only the request with a low limit gets 503',
+        what: 'only the request with lag=100kB gets 503',
       });
     } finally {
       await sql(third, 'select pg_wal_replay_resume()');

@@ -218,7 +218,7 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     // pgcm init fails, and prints the restart command.
     const refused = await hosts.run('pg01', init);
     assert.notEqual(refused.status, 0);
-    const [, remedy = ''] = /restarts PostgreSQL: (.+)/.exec(refused.stderr) ?? [];
+    const [, remedy = ''] = /restart PostgreSQL, run: (.+)/.exec(refused.stderr) ?? [];
     await hosts.check('pg01', `cd / && ${remedy}`);
     const postmaster = await hosts.check('pg01', `head -n 1 ${data}/postmaster.pid`);
     await hosts.check('pg01', init, long);

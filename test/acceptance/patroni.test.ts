@@ -26,7 +26,11 @@ describe('a cluster with Patroni', () => {
     for (const node of cluster.nodes)
       assert.deepEqual(await running(node), [false, false], `pgcm or PgBouncer runs on ${node}`);
     for (const host of cluster.bouncers)
-      assert.deepEqual(await running(host), [true, true], `pgcm or PgBouncer does not run on ${host}`);
+      assert.deepEqual(
+        await running(host),
+        [true, true],
+        `both pgcm and PgBouncer should be running on ${host}`,
+      );
   });
 
   primaryMoves(() => cluster);

@@ -87,7 +87,7 @@ test('if the playground is not up, `down` succeeds, and other commands exit with
   assert.equal(down.status, 0);
 });
 
-test('options after the name of the node belong to the command that exec or psql runs, not to the playground', () => {
+test('`exec` and `psql` pass on all options that follow the node name, instead of parsing them', () => {
   const parsed = parseArguments([
     '--name',
     'two',

@@ -61,7 +61,7 @@ for (const place of ['/var/lib/postgresql', '/var/lib/etcd', '/var/lib/pgcm', '/
   });
 }
 
-test('a node that has just started keeps its data directory after a power loss', async () => {
+test('the data directory survives a power loss right after the host has booted', async () => {
   const version = await sh('cat /var/lib/postgresql/*/main/PG_VERSION');
   await powerLoss();
   assert.equal(await sh('cat /var/lib/postgresql/*/main/PG_VERSION'), version);

@@ -160,7 +160,7 @@ function sysctls(folder = '/proc/sys'): string[] {
   });
 }
 
-/** The size, the modification time and the mode of every file. They show whether a file was changed. */
+/** Lists every file with its size, modification time and mode, so that changes can be detected. */
 function filesOf(folder: string, depth = Infinity): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
     const path = join(folder, entry.name);

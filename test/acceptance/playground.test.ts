@@ -153,7 +153,8 @@ async function untilClusterWorks(): Promise<void> {
 }
 
 /**
- * Waits until the node has been fenced. If a test restarted the node before that, Pacemaker would switch it off again.
+ * Waits until the node has been fenced. If a test started the node earlier, the pending fencing would power it off
+ * again.
  */
 async function untilFenced(node: string): Promise<void> {
   await until(`${node} is fenced`, clusterDeadlineMs, async () => {

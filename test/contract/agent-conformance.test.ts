@@ -67,8 +67,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
   });
 
   it("passes Debian's ocf-tester", { timeout: 400_000 }, async () => {
-    // Wait until the node has a promotion score. Pacemaker would wait for one before promoting, but ocf-tester does
-    // not.
+    // Wait until the node has a promotion score. Unlike Pacemaker, ocf-tester does not wait for a score before it
+    // promotes.
     await pg01.ok('start');
     await pg01.sends('score', '90');
     await pg01.ok('stop');
@@ -184,8 +184,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
       pg01.start();
       await pg01.sends('score', '90');
       await pg01.ok('promote');
-      // In `ps`, a session of a role named `startup` looks like the startup process of a standby. This must not mislead
-      // the agent.
+      // In `ps`, a session of a database user named `startup` looks like the startup process of a standby. This must
+      // not mislead the agent.
       await pg01.ask('CREATE ROLE startup LOGIN');
       client = new Client({ host: pg01.folder, port: 5432, user: 'startup', database: 'postgres' });
       client.on('error', () => undefined);

@@ -7,7 +7,7 @@ import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 
 export const onlyInFullRun =
-  'unit tests already check the scores, and the contract test `agent-promotion` checks the agent';
+  'unit tests already check the promotion scores, and the contract test `agent-promotion` checks the agent';
 
 /**
  * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
@@ -58,7 +58,7 @@ describe('what Pacemaker learns about the members', () => {
     const entitled = await promotable();
     const other = entitled === pg02 ? pg03 : pg02;
     await entitled.sends('data-status', 'STREAMING|SYNC');
-    // Each member sends each value separately, so the values arrive in any order.
+    // The members send their node attributes to Pacemaker one by one, so the attributes can arrive in any order.
     await other.sends('data-status', 'STREAMING|ASYNC');
     assert.equal(other.sent('score'), '-INFINITY');
     for (const member of cluster.members) await member.sends('state', 'running');

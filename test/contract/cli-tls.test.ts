@@ -149,7 +149,7 @@ describe('the TLS options and --api-insecure', () => {
     }
   });
 
-  it('with api-insecure, supervise accepts a legacy client that uses neither a token nor TLS', async () => {
+  it('with api-insecure, supervise accepts a client that uses neither a token nor TLS', async () => {
     const address = ['--bind-address', '0.0.0.0:0', '--http-address', 'off'];
     const refused = start('supervise', ...etcdFlags, ...address);
     assert.equal(await refused.ended(), 2, refused.log);
@@ -171,7 +171,7 @@ describe('the TLS options and --api-insecure', () => {
         `${rpc} must be refused while nobody holds the failover lock: ${details}`,
       );
     }
-    // Take the failover lock as pgsql-cluster-manager (the predecessor of pgcm) does: with an empty value.
+    // Take the failover lock as pgsql-cluster-manager (the predecessor of pgcm) does: put an empty value into etcd.
     await etcd.etcdctl(['put', '/master/694d8d3a5f2c1a07', '']);
     // PgBouncer and Pacemaker are not running. The test only checks that supervise tries to reach them.
     for (const [rpc, request, asked] of [

@@ -53,7 +53,7 @@ describe('idle proxies', () => {
     assert.equal(work.puts, 0);
     // The test itself makes one call, to read the revision.
     assert.ok(work.calls <= 1, `etcd handled ${work.calls} calls, but only one is expected (from this test)`);
-    // A lease lasts 10 s. Each proxy renews its lease three times in this period.
+    // Each proxy renews its lease three times per TTL (10 s).
     const renewals = (proxies * observedMs) / (10_000 / 3);
     assert.ok(
       Math.abs(work.leaseRenewals - renewals) <= proxies,

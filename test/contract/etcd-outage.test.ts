@@ -21,7 +21,10 @@ export const onlyInFullRun = 'some tests wait for a timeout, because etcd member
 const addresses = [1, 2, 3, 4, 5, 6].map((n) => parseAddress(`10.77.0.${n}`));
 const [a, b, c] = addresses as [(typeof addresses)[0], (typeof addresses)[0], (typeof addresses)[0]];
 
-/** In these tests, a "member" is an etcd server. The "route" is the address of the primary, as published in etcd. */
+/**
+ * In these tests, a "member" is an etcd server, and the "current member" is the one that the client is connected to.
+ * The "route" is the address of the primary, as published in etcd.
+ */
 describe('the etcd client when members fail', () => {
   let servers: EtcdServers;
   before(async () => (servers = await EtcdServers.start({ members: 3 })));
@@ -35,7 +38,7 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('in leadElsewhere(), an answer from a member without quorum does not count as contact with etcd', async () => {
+  it('an attempt to transfer the etcd leadership without quorum does not count as contact with etcd', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -93,8 +96,8 @@ describe('the etcd client when members fail', () => {
       const other = connect({ endpoints: servers.endpoints.slice(1) });
       await hurt(preferred());
       try {
-        // The next poll comes only after a minute. So the new route arrives in time only if the client notices the
-        // failure and switches to another member.
+        // The client also polls the route, but only once a minute. So the new route arrives in time only if the client
+        // notices the failure and switches to another member.
         await other.put('/master', a, forever);
         await eventually(() => follow.address === a);
         // The client reads the route before it starts a new watch. So address `a` may have come from that read. Write
@@ -298,7 +301,7 @@ describe('the etcd client when members fail', () => {
       );
       return true;
     });
-    // Now the connection breaks during the write.
+    // Second case: the connection breaks during the write.
     await etcd.get('/master', forever);
     relay.cutAfter(c);
     await assert.rejects(etcd.put('/master', c, forever), (error) => {

@@ -49,7 +49,7 @@ describe('the watches of one etcd client', () => {
       return now.streams === streams && now.watchers === watchers;
     });
 
-  it('share one gRPC stream, but report changes and stop independently', async () => {
+  it('share one gRPC stream, but each reports only its own key and can be stopped separately', async () => {
     const etcd = connect(servers);
     const writer = connect(servers);
     const follows = ['/a', '/b', '/c'].map((key) => new Followed(etcd, key));

@@ -9,7 +9,7 @@ export const forever = new AbortController().signal;
 
 const opened: Etcd[] = [];
 
-/** Closes all etcd clients that connect() has opened, even if the test failed. Call this in `afterEach`. */
+/** Closes all etcd clients that connect() has opened. Call this in `afterEach`, which also runs after a failed test. */
 export function closeClients(): void {
   for (const etcd of opened.splice(0)) etcd.close();
 }
@@ -55,7 +55,7 @@ export class Follow {
     return this.readings.at(-1);
   }
 
-  /** The address that was reported last. */
+  /** The primary's address in the latest reading, if that reading has one. */
   get address(): string | undefined {
     return this.last?.kind === 'route' ? this.last.route.address : undefined;
   }

@@ -170,7 +170,7 @@ describe('access to the failover API', () => {
       assert.equal(node.calls.length, calls + 1);
     });
 
-    it('needs both a certificate and a token if both are configured', async () => {
+    it('callers need both a certificate and a token if both are configured', async () => {
       const served = await startTls(['dba01'], [], { token });
       const tls = await open(await ca.sign('dba01', clientOnly));
       await client(served, { tls, token }).unmigrate(undefined, 5_000, never);

@@ -33,7 +33,7 @@ describe('a generated config file for a real HAProxy', () => {
   let stop: AbortController;
   let running: Promise<void>;
 
-  /** The template that pgcm ships, with the ports of this test, and without the lines for the log, user and group. */
+  /** The template that pgcm ships, with the ports of this test, and without the `log`, `user` and `group` lines. */
   const shipped = (): string =>
     readFileSync(packageFile('templates', 'haproxy.cfg.template'), 'utf8')
       .replace(/^ {4}(log|user|group) .*\n/gm, '')

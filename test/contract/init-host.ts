@@ -7,9 +7,8 @@ import { fileURLToPath } from 'node:url';
 const init = fileURLToPath(new URL('../../../docker/init.py', import.meta.url));
 
 /**
- * A Python program for the fake services in the tests. It sends its arguments as sd_notify messages. There are two
- * special
- * arguments:
+ * A Python program for the fake services in the tests. It sends its arguments as one sd_notify message. Two arguments
+ * are special:
  * - `beat` sends READY=1, and then WATCHDOG=1 again and again.
  * - `barrier` sends BARRIER=1, and waits until the receiver has handled this message.
  */
@@ -43,7 +42,7 @@ export class InitHost {
     writeFileSync(join(this.folder, 'say.py'), sayer);
   }
 
-  /** @param services TOML, like docker/services.toml */
+  /** @param services the service definitions, in the format of docker/services.toml */
   start(services: string): void {
     writeFileSync(this.file('services.toml'), services);
     this.#unshare = spawn(

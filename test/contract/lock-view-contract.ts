@@ -72,7 +72,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await end();
   });
 
-  it('an anonymous switchover is allowed only while the holder of the lock is anonymous, too', async () => {
+  it('a switchover request without a mandate is allowed only while pgsql-cluster-manager holds the lock', async () => {
     const { lock, mandates, original } = await make();
     await assert.rejects(mandates.verify('unnamed-run', forever), isLost);
     const held = await lock.acquire(holder, forever);

@@ -26,7 +26,7 @@ export class NativeCluster {
     this.#network = network;
   }
 
-  /** Starts only etcd. */
+  /** Starts etcd, and returns a cluster that has no members yet. */
   static async prepare(): Promise<NativeCluster> {
     return new NativeCluster(await EtcdServers.start(), await Network.claim());
   }
@@ -90,7 +90,7 @@ export class NativeCluster {
     return found ?? assert.fail();
   }
 
-  /** Waits until one member is the primary, all others stream from it, and at least one standby may be promoted. */
+  /** Waits until one member is the primary, all others stream from it, and a standby is eligible for promotion. */
   async isComplete(): Promise<void> {
     await this.#waits('one member is the primary, and the others stream', async () => {
       // A query may fail, because pgcm restarts PostgreSQL after a failed promotion.
@@ -106,7 +106,7 @@ export class NativeCluster {
     });
   }
 
-  /** Whether at least one standby may be promoted. A cluster with one member needs no standby. */
+  /** Whether at least one standby is eligible for promotion. A cluster with one member needs no standby. */
   async #hasStandby(): Promise<boolean> {
     return this.members.length === 1 || ((await this.record())?.entitled.size ?? 0) > 1;
   }
@@ -141,7 +141,7 @@ export class NativeCluster {
     });
   }
 
-  /** Returns the last 60 decisions, warnings and errors that pgcm has logged on any host. Failed tests print them. */
+  /** Merges the logs of all hosts, and returns the last 60 relevant lines (see `isTold`). Failed tests print them. */
   story(): string {
     return this.members
       .flatMap(({ name, log }) => log.filter(isTold).map((line) => ({ name, ...line })))

@@ -25,7 +25,7 @@ becomeServerUser();
 
 /**
  * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and how to
- * fix it. It must leave the data directory unchanged until the mistake is corrected. Clock skew cannot be tested here,
+ * fix it. The data directory must stay unchanged until the mistake is corrected. Clock skew cannot be tested here,
  * because all members share one machine: see test/unit/native-observer.test.ts.
  */
 describe('mistakes and accidents on a native cluster', () => {
@@ -57,7 +57,7 @@ describe('mistakes and accidents on a native cluster', () => {
     mkdirSync(standby.data, { mode: 0o700 });
     const message = /Mount the disk of .*data. .* rm .*state\/data/;
     await complains(standby, message);
-    // The message must appear again after a restart.
+    // The message must appear again after `pgcm supervise` restarts.
     await standby.stop();
     await complains(standby, message);
     assert.match((await standby.pgcm('status')).stdout, message);
@@ -66,7 +66,7 @@ describe('mistakes and accidents on a native cluster', () => {
     await cluster.isComplete();
   });
 
-  it('wrong permissions', async () => {
+  it('wrong permissions on the data directory', async () => {
     await standby.crash();
     chmodSync(standby.data, 0o755);
     await complains(standby, /other users can read or change .*data. Run: chmod 0700 .*data/);

@@ -27,7 +27,7 @@ export interface Place {
   readonly name: string;
   readonly address: string;
   readonly etcd: readonly string[];
-  /** Extra pgcm options. They override the defaults of this class. */
+  /** Extra pgcm options. They override the defaults of NativeMember. */
   readonly settings?: Readonly<Record<string, unknown>>;
 }
 
@@ -90,7 +90,7 @@ export class NativeMember {
     return '/usr/sbin:/usr/bin:/sbin:/bin';
   }
 
-  /** Wraps the program `postgres` in a script, so that it listens only on the address of this member. */
+  /** Creates this member's bin directory, with a `postgres` wrapper that sets listen_addresses. */
   #makePrograms(): void {
     const folder = join(this.folder, 'programs');
     mkdirSync(folder);

@@ -35,7 +35,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby does not take over until the primary also stops answering through etcd', async () => {
+  it('the standby waits while the primary shows signs of life in etcd, and takes over after a crash', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

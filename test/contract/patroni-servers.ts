@@ -65,7 +65,7 @@ export class PatroniServers {
     this.#folder = folder;
   }
 
-  /** The configuration of pgcm. It contains only one URL, because pgcm finds the other members itself. */
+  /** pgcm's options for this cluster. They list only one member's URL, because pgcm finds the other members itself. */
   config(): PatroniConfig {
     return {
       'patroni-urls': [this.members[2]?.url ?? ''],

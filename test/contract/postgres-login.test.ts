@@ -139,7 +139,7 @@ describe('a server that pretends to be PostgreSQL', () => {
     });
   }
 
-  it('does not get the password if it says that it has no TLS', async () => {
+  it('does not get the password if it refuses the TLS that pgcm requires', async () => {
     answers = [hasNoTls, asksClearText];
     const tls = { mode: 'require', ca: undefined } as const;
     await assert.rejects(isEncrypted(optionsOf(port, tls)), /TLS failed: .*does not support SSL/);

@@ -60,7 +60,7 @@ export async function startPostgres({
   const server = new ServerProcess(binary('postgres'), ['-D', data]);
   const connect = async (database = 'postgres'): Promise<Client> => {
     const client = new Client({ host: folder.path, port, user: 'postgres', database, ssl: false });
-    // Some tests stop the server before they close this client. Ignore the error that this causes.
+    // Some tests stop the server before they close this client. Ignore the resulting connection error.
     client.on('error', () => undefined);
     await client.connect();
     return client;

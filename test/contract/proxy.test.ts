@@ -175,7 +175,7 @@ describe('the proxy with a real PgBouncer', () => {
     await applied(FIRST);
   });
 
-  it('also points the databases of the wildcard entry (*) to the new primary', async () => {
+  it('points a wildcard entry (*) in [databases] to the new primary', async () => {
     writeTemplate(`* = host={{.Host}} port=${postgres.port}`);
     routes.put(FIRST);
     await start();

@@ -95,8 +95,8 @@ describe('a read-only database entry in a real PgBouncer', () => {
     const waiting = whereIs(writer).finally(() => (answered = true));
     for (let n = 0; n < 20; n += 1) assert.notEqual(await whereIs(reader), PRIMARY);
     await stays(() => !answered, 100);
-    // The new primary's address is published first, while the member list still shows this host as a standby. The proxy
-    // must remove the host from app_ro without waiting for the new list.
+    // Publish pg02 as the new primary while the member list still shows it as a standby. The proxy must remove pg02
+    // from app_ro without waiting for the new list.
     routes.put(SECOND);
     await applied(SECOND);
     assert.equal(entry(), THIRD);

@@ -179,7 +179,7 @@ describe('the replication manager with real servers', () => {
       receivers.set(entitled, await standby(entitled, entitled, 60));
     }
     t.diagnostic(
-      `after each loss of a standby, the next 30 commits took ${waits.join(', ')} ms; the test made ${load.count} commits and ${watch.looks} checks in total`,
+      `after each loss of a standby, replacing it and making 30 commits took ${waits.join(', ')} ms; the test made ${load.count} commits and ${watch.looks} checks in total`,
     );
     assert.equal(log.of(events.entitlementChange).filter(({ plan }) => plan === 'shrink').length, 0);
     await load.end();
@@ -188,7 +188,7 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(watch.broken, []);
   });
 
-  it('with sync-standbys = 2, entitles two standbys, or one standby if only one is connected', async () => {
+  it('with sync-standbys = 2, entitles up to two of the connected standbys', async () => {
     await confirm();
     manage({ wanted: 2 });
     const [load, watch] = [await writes(primary), await invariant(primary, store)];
@@ -236,7 +236,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('keeps a standby entitled if its walsender exits because the postmaster of the primary was killed', async () => {
+  it('does not mistake a killed postmaster on the primary for a lost standby', async () => {
     await confirm();
     manage();
     await standby('pg02');

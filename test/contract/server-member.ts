@@ -11,8 +11,8 @@ import { freePort, serverFolder, ServerProcess } from './server-process.js';
 const PASSWORD = `it's "secret" \\`;
 
 /**
- * A member of a cluster, with its own folder and port. The test process must run as the same OS user as PostgreSQL: see
- * `becomeServerUser`.
+ * A real PostgreSQL server for tests, with its own folder and port. The test process must run as the same OS user as
+ * PostgreSQL: see `becomeServerUser`.
  */
 export class Member {
   options: ServerOptions;

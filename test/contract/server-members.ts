@@ -17,7 +17,7 @@ export interface ManagedMember {
   readonly server: PostgresServer;
 }
 
-/** Members whose PostgreSQL is started and stopped by pgcm. */
+/** A test fixture that creates cluster members. Each has a real PostgreSQL, controlled by `PostgresServer`. */
 export class Members {
   readonly log = new FakeLog();
   readonly #template: Member;

@@ -41,7 +41,7 @@ describe('starting and stopping the local PostgreSQL', () => {
   const postmaster = (): number =>
     Number.parseInt(readFileSync(join(member.options.dataDirectory, 'postmaster.pid'), 'utf8'), 10);
 
-  it('pgcm starts PostgreSQL as a standby, and later recognises the server as one that it started', async () => {
+  it('pgcm starts PostgreSQL as a standby, and later recognises this server as its own', async () => {
     const before = await server.look(never);
     assert.equal(before.kind, 'stopped');
     await server.start(undefined, never);
@@ -87,8 +87,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await server.start(undefined, never);
     const data = member.options.dataDirectory;
     const first = postmaster();
-    // The test uses the checkpointer and the background writer, because they run for the whole lifetime of the
-    // postmaster.
+    // The checkpointer and the background writer will be the orphans. Other children may exit on their own.
     const lasting = execFileSync('pgrep', ['-P', String(first), '-f', 'checkpointer|background writer'], {
       encoding: 'utf8',
     });
@@ -197,7 +196,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('before restarting an old primary, pgcm archives the pending WAL files and removes an unusable history file', async () => {
+  it('before restarting an old primary, pgcm archives pending WAL and removes an unusable timeline history file', async () => {
     const archive = join(member.folder, 'archive');
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);

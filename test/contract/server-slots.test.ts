@@ -30,7 +30,7 @@ describe('the replication slots of a member', () => {
     await keepSlots(standby.options, ['pg01', 'pg02', 'PG-03'], primary.upstream, never);
     assert.equal(await slotsOf(primary), 'backup,pg02,pg_03');
     assert.equal(await slotsOf(standby), 'pg01,pg_03');
-    // pg02 is no longer a member, but its slot stays until pg02 disconnects.
+    // Remove both standbys from the member list. The slot of pg02 stays until pg02 disconnects.
     await keepSlots(primary.options, ['pg01'], undefined, never);
     assert.equal(await slotsOf(primary), 'backup,pg02');
     await standby.end();

@@ -3,7 +3,7 @@ import type { BouncerConfig, WrittenConfig } from '../../src/domain/bouncer-conf
 import type { PgcmError } from '../../src/domain/errors.js';
 import type { RouteView } from '../../src/domain/route-view.js';
 
-/** A PgBouncer config file in memory with one database, `app`. */
+/** An in-memory PgBouncer config file with one database, `app`. */
 export class FakeConfig implements BouncerConfig {
   readonly name = '/etc/pgbouncer/pgbouncer.ini';
   follows: PauseScope = ['app'];

@@ -39,8 +39,9 @@ export function viewOf(topology: Topology): ClusterView {
 }
 
 /**
- * A fake cluster manager (such as Pacemaker or Patroni) that reports each change at once. pgcm calls hint() to announce
- * an expected change. A real implementation then adjusts its polling rate, but this fake only records the call.
+ * Stands in for a cluster manager such as Pacemaker or Patroni, and reports each change at once. pgcm calls hint() to
+ * announce an expected change. A real implementation then adjusts its polling rate, but this fake only records the
+ * call.
  */
 export class FakeManager implements ClusterManager {
   readonly name: string = 'pacemaker';

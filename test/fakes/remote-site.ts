@@ -33,7 +33,7 @@ const patient = {
 };
 
 /**
- * A simulated cluster: the members of a fake Patroni, `pgcm supervise` on other hosts, a proxy, and the data in etcd.
+ * Simulates a Patroni cluster with etcd and one proxy. `pgcm supervise` runs on application hosts, not on the members.
  */
 export class RemoteSite {
   readonly patroni = new FakePatroni();

@@ -43,7 +43,7 @@ export class FakePrimary implements ReplicationControl {
   orphaned = false;
   readonly ended: number[] = [];
   readonly cancelled: number[] = [];
-  /** The session that holds the advisory lock for changes of synchronous_standby_names. */
+  /** The session that holds the advisory lock that pgcm takes before it changes synchronous_standby_names. */
   holder: FakeSession | undefined;
   /** Called before each change of synchronous_standby_names. */
   onNames: (names: string) => void = () => undefined;

@@ -188,8 +188,8 @@ export class FakeCluster {
   }
 
   /**
-   * With Patroni, `pgcm supervise` can run outside the database hosts, and answer for all members. This returns the API
-   * of one such daemon for each host name in `speakers`.
+   * Returns one API per host name in `speakers`. Each simulates a `pgcm supervise` that runs outside the database hosts
+   * and answers on behalf of all members, which is possible with Patroni.
    */
   speakers(...speakers: readonly string[]): readonly NodeApi[] {
     return speakers.map((speaker) => {

@@ -78,7 +78,7 @@ export class Arena {
     });
   }
 
-  /** @returns one sentence for each pair of simultaneous primaries, and one sentence about nodes without samples */
+  /** @returns an error message for each pair of simultaneous primaries, and one more if a node has no samples */
   violations(since: number): readonly string[] {
     const samples = this.#samples(since);
     const idle = [...samples].filter(([, list]) => list.length === 0).map(([node]) => node);

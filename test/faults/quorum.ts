@@ -35,8 +35,8 @@ export async function regainQuorum(cluster: Cluster): Promise<void> {
 }
 
 /**
- * Waits until no switchover holds the lock, and `pgcm supervise` has cancelled the request to move the primary. The
- * lock expires later than usual: when etcd regains quorum, its new leader renews all leases, including the lock's.
+ * Waits until the switchover lock is gone and `pgcm supervise` has cancelled the request to move the primary. After
+ * etcd has lost and regained quorum, the lock takes longer to expire, because the new etcd leader renews all leases.
  */
 export async function untilNothingIsLeft(cluster: Cluster): Promise<void> {
   await eventually(async () => (await cluster.locks()).length === 0, {

@@ -10,7 +10,7 @@ import { Load } from './load.js';
 import { eventually } from '../support/eventually.js';
 import { targetOf } from './victims.js';
 
-/** How long the test keeps a process frozen: longer than the etcd lease of the failover lock (10 s). */
+/** How long the test keeps a process frozen: longer than the 10 s lease on the etcd lock of `pgcm failover`. */
 const frozenMs = 12_000;
 
 export interface CaseResult {

@@ -6,7 +6,7 @@ import type { FaultCase } from './cases.js';
 import type { ExpectedStatus } from './expectations.js';
 
 /**
- * Checks that the exit status of `pgcm failover` agrees with its log, and with the report that it stores in etcd.
+ * Checks that the exit status of `pgcm failover` agrees with the command's log, and with the switchover report in etcd.
  * Throws an error that lists the differences.
  */
 export async function reportViolations(

@@ -24,7 +24,7 @@ import { reliable, possible } from './world.js';
  *
  * "The record" is the key in etcd that says who is the primary and who may be promoted. "The barrier" is a value of
  * synchronous_standby_names that makes all commits wait. rules.ts lists the numbered rules of the failover protocol.
- * The model can disable any of them.
+ * Each rule can be disabled, to test whether it is needed.
  */
 export function agentSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -97,8 +97,8 @@ function isAhead(state: State, id: MemberId): boolean {
 }
 
 /**
- * Whether this member lacks the shutdown checkpoint of the old primary, which is the last WAL entry of a clean
- * demotion. Used only if rule 10 is disabled.
+ * Whether the old primary has shut down cleanly, but this member has not received the shutdown checkpoint. Used only if
+ * rule 10 is disabled.
  */
 function lacksShutdownCheckpoint({ record, members }: State, id: MemberId): boolean {
   const old = members[record.primary]?.postgres.wal ?? '';
@@ -224,8 +224,8 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 }
 
 /**
- * Rule 15: a member removes itself from the list of promotable members before it runs pg_rewind. Rule
- * 9-rewind: pg_rewind copies only from a primary whose promotion is confirmed in etcd.
+ * Prepares a diverged member for pg_rewind by removing it from the list of promotable members (rule 15). The source for
+ * pg_rewind must be a primary whose promotion is confirmed in etcd (rule `9-rewind`).
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;

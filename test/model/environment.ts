@@ -17,9 +17,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * Returns the faults that can happen next. This function does not need to simulate a frozen process, or a process that
- * is cut off from etcd. Such a process just does nothing for a while. The model checker already covers this case,
- * because it tries all orders of events.
+ * Returns the faults that can happen next in this state of the model. There is no fault for a process that is frozen or
+ * cut off from etcd. Such a process just does nothing for a while, and the model checker covers this by trying every
+ * interleaving of the steps.
  */
 export function environmentSteps(world: World, state: State): readonly ModelStep[] {
   return [

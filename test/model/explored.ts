@@ -5,8 +5,9 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * Creates a test for each chosen scenario (arenas.ts). The test simulates the complete failover protocol. It searches
- * for lost commits, and for states from which the cluster cannot recover. It prints how many states it explored.
+ * Creates a test for each scenario ("arena") in arenas.ts that `chosen` accepts. The test simulates the complete
+ * failover protocol. It searches for lost commits, and for states from which the cluster cannot recover. It prints how
+ * many states it explored.
  */
 export function testArenas(chosen: (arena: Arena) => boolean): void {
   describe('with every protocol rule enabled, the model finds no problem', () => {

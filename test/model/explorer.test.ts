@@ -113,7 +113,7 @@ describe('the state search of the model checker', () => {
     assert.deepEqual(words(finding), []);
   });
 
-  test('throws if it cannot replay the path to a state because the model is not deterministic', () => {
+  test('throws if replaying the same steps leads to a different state (a non-deterministic model)', () => {
     let calls = 0;
     const impure: Model<Jugs> = {
       ...jugs,
@@ -171,7 +171,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.deepEqual(words(finding), []);
   });
 
-  test('a state is not stuck if `recovery` reaches a goal, even one beyond the bounds of the model', () => {
+  test('a state is not stuck if the recovery steps lead to a goal outside the bounds of the model', () => {
     const goal = ({ n }: { readonly n: number }) => n === 5;
     const bounded = counter(3, () => true);
     const stuck = { shouldRecover: () => true, goal, recovery: bounded.steps };

@@ -12,7 +12,7 @@ export interface Step<S> {
 }
 
 /**
- * The state machine to search. Its functions must be pure: the same state always has the same steps. States with the
+ * The state machine to explore. Its functions must be pure: the same state always has the same steps. States with the
  * same key are treated as equal.
  */
 export interface Model<S extends object> {
@@ -26,14 +26,16 @@ export interface Safety<S> {
   readonly broken: (state: S) => string | undefined;
 }
 
-/** Describes a liveness check: if `shouldRecover` is true for a state, reliable steps must lead from it to a goal. */
+/**
+ * Describes a liveness check: if `shouldRecover` is true for a state, reliable steps must lead from it to a state for
+ * which `goal` is true.
+ */
 export interface Liveness<S> {
   readonly shouldRecover: (state: S) => boolean;
   readonly goal: (state: S) => boolean;
   /**
    * Like Model.steps, but with the bounds of the model relaxed, for example to allow more PostgreSQL timelines. The
-   * search uses these steps before it reports a state as stuck, because those bounds might be all that prevents
-   * recovery.
+   * search uses these steps before it reports a state as stuck, to rule out that only the bounds prevent recovery.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }

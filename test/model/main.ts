@@ -23,7 +23,7 @@ Options
   --strict           use sync-mode=strict
   --faults LIST      what can go wrong, separated by commas:
                        crash      all processes of PostgreSQL die
-                       orphans    the postmaster dies, but other processes of PostgreSQL continue
+                       orphans    the postmaster dies, but its child processes keep running
                        cut        a replication connection breaks
                        successor  pgcm supervise freezes, and a new process replaces it
                        unfenced   a member is promoted while the old primary is running

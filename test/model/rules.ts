@@ -2,10 +2,11 @@
  * The rules of the failover protocol. The model can leave out any rule, to show why this rule is needed. The rules have
  * the same numbers here and in the documentation. A suffix, as in `3-flush`, names a part of a rule.
  *
- * "The record" is the key in etcd that says who is the primary and who may be promoted. A member that may be promoted
- * is "entitled". "A write" is an update of this key. "The barrier" is a value of synchronous_standby_names that makes
- * all commits wait. "The advisory lock" is a lock in PostgreSQL that serialises changes to this setting. "The agent" is
- * pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic health check.
+ * "supervise" is `pgcm supervise`. "The record" is the key in etcd that says who is the primary and who may be
+ * promoted. A member that may be promoted is "entitled". "A write" is an update of this key. "The barrier" is a value
+ * of synchronous_standby_names that makes all commits wait. "The advisory lock" is a lock in PostgreSQL that serialises
+ * changes to this setting. "The agent" is pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic
+ * health check.
  */
 export const rules = {
   '1': 'if etcd does not answer a write, the outcome is settled with another compare-and-set, not with a read',
@@ -15,18 +16,19 @@ export const rules = {
   '2-agent':
     'the agent removes its barrier (a setting that makes all commits wait) only in a session that holds the advisory lock',
   '2-own':
-    'supervise changes the record only if the record names this member as the primary on the current timeline',
-  '3': 'before supervise entitles a standby, it proves that the barrier makes every commit wait',
+    'supervise changes the record only if the record names the local member as the primary on the current timeline',
+  '3': 'before supervise entitles a standby, it uses a test commit to prove that the barrier makes every commit wait',
   '3-count':
     'the barrier requires more standbys than can ever connect, instead of just listing a dummy standby name',
   '3-slots': 'each standby has its own replication slot, so no standby has two walsenders',
   '3-copies':
-    'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded',
+    'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded the setting',
   '3-flush':
-    'a standby is entitled only after it has flushed all WAL that was written before the proof of rule 3',
+    'a standby is entitled only after it has flushed all WAL that was written before the test commit of rule 3',
   '3-sent': 'the position that a standby reports counts only if the primary has sent WAL up to this position',
   '4': 'to remove a standby, supervise changes the record first, and then synchronous_standby_names',
-  '4-always': 'supervise writes the record before it removes any name from synchronous_standby_names',
+  '4-always':
+    'supervise writes the record before it removes a standby from synchronous_standby_names, even if the record does not list that standby',
   '5': 'a standby counts as disconnected only if a new connection to PostgreSQL shows no walsender for it',
   '6': 'the primary falls back to asynchronous replication only if the record lists no entitled standby',
   '7': 'a standby has the barrier in its own settings, so that commits wait from the moment it is promoted',

@@ -80,7 +80,8 @@ function simplifiedAgent(
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;
-  // Without rule 10, a promotion waits for the shutdown checkpoint of a lost primary. So keep the WAL of that primary.
+  // The WAL of a destroyed host matters only if rule 10 is off. A promotion then needs the old primary's shutdown
+  // checkpoint.
   const wal = lost && rules['10'] ? '' : postgres.wal;
   if (names === postgres.names && wal === postgres.wal) return postgres;
   return { ...postgres, names, wal };

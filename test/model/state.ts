@@ -16,8 +16,8 @@ export type Names = number;
 export const barrier: Names = 128;
 
 /**
- * The record in etcd that names the members that may be promoted. The model omits etcd's revision numbers; etcd.ts
- * explains why.
+ * The entitlement record in etcd ("the record" below), which lists the members that may be promoted. The model omits
+ * etcd's revision numbers; etcd.ts explains why.
  */
 export interface EntitlementRecord {
   readonly primary: MemberId;
@@ -78,9 +78,9 @@ export interface Postgres {
  */
 export interface Manager {
   readonly stage: 'idle' | 'closing' | 'altered' | 'proven' | 'recorded' | 'rollback' | 'unrecorded';
-  /** No other process has written the record since this manager read it. */
+  /** True if no other process has written the record since this manager read it. */
   readonly fresh: boolean;
-  /** The manager has a connection to PostgreSQL that holds the advisory lock for synchronous_standby_names. */
+  /** True if the manager has a connection to PostgreSQL that holds the advisory lock for synchronous_standby_names. */
   readonly session: boolean;
   /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
@@ -92,8 +92,8 @@ export interface Manager {
 }
 
 /**
- * The progress of a promotion or a rewind on this member. `ready`: neither is running. `fresh` and `session` mean the
- * same as in Manager.
+ * The progress of a promotion or a rewind on this member. In the stage `ready`, neither is running. `fresh` and
+ * `session` mean the same as in Manager.
  */
 export interface Agent {
   readonly stage: 'ready' | 'claimed' | 'promoted' | 'confirmed' | 'withdrawn' | 'rewinding';
@@ -111,7 +111,7 @@ export interface Member {
   /** An old `pgcm supervise` that froze in the middle of a change and was replaced. It can continue at any time. */
   readonly frozen: Manager | undefined;
   readonly agent: Agent;
-  /** The machine and its disk are lost for ever. */
+  /** True if the machine and its disk are permanently lost. */
   readonly lost: boolean;
 }
 

@@ -11,12 +11,12 @@ export interface Walsender extends Sender {
 export const none = -1;
 
 /**
- * Returns the WAL position up to which PostgreSQL releases the commits that wait for synchronous standbys. The setting
- * synchronous_standby_names has the form FIRST n (...), and lists n names.
+ * Returns the WAL position up to which PostgreSQL releases the commits that wait for synchronous standbys. In this
+ * model, synchronous_standby_names has the form FIRST n (...), with exactly n names in the list.
  *
  * PostgreSQL does not check that every listed standby is connected. Each walsender has its own copy of the setting, and
  * decides on its own:
- * - It selects every walsender W whose standby is listed in W's copy of the setting. A standby with two walsenders
+ * - It selects all walsenders that find their standby in their own copy of the setting. A standby with two walsenders
  *   counts twice.
  * - It sorts the selected walsenders by sync_priority, and takes the first n.
  * - If it finds n walsenders, including itself, it releases commits up to the lowest flush position among them.
@@ -51,7 +51,7 @@ function place({ names, standby }: Walsender): number {
   return count(names & ((1 << standby) - 1));
 }
 
-/** The number of names in a set. */
+/** Counts the names in `names`, which is a bit mask. */
 export function count(names: Names): number {
   let left = names;
   let bits = 0;

@@ -123,8 +123,8 @@ function operation(name: string, { interval, role, ...rest }: Pairs): readonly [
 }
 
 /**
- * Removes the timeouts before a comparison. The playground's timeouts are longer on purpose, to allow for busy
- * machines.
+ * Removes the timeouts before a comparison. The playground deliberately uses longer timeouts than pgcm generates, to
+ * allow for busy machines.
  */
 export function withoutTimeouts(operations: Meaning['operations']): Meaning['operations'] {
   return Object.fromEntries(
@@ -158,7 +158,7 @@ function nvpairs(node: unknown): Pairs {
   return Object.fromEntries(found.map(({ name, value }) => [name, value]));
 }
 
-/** The configuration that docker/node/cib-pgcm.sh creates on Debian 12. */
+/** The playground's Pacemaker configuration, as docker/node/cib-pgcm.sh creates it on Debian 12. */
 export function playgroundMeaning(members: string, fencing: 'playground' | 'none'): Meaning {
   const parts = ['common', 'postgresql', 'cib', 'cib-pgcm'].map((name) => `. ./${name}.sh`);
   const xml = execFileSync('sh', ['-euc', [...parts, 'cluster_description'].join('\n')], {

@@ -10,9 +10,9 @@ const replayMs = 15_000;
 const maxExamples = 5;
 
 /**
- * Checks that no row is lost, that two primaries never acknowledged writes at the same time, and that the standbys have
- * not diverged. If `agent` is 'pgcm', it also checks the entitlement record in etcd. A healthy cluster must pass all
- * these checks. Returns one message per violation.
+ * Checks that no acknowledged row is lost, that two primaries never acknowledged writes at the same time, and that the
+ * standbys have not diverged. If `agent` is 'pgcm', it also checks the entitlement record in etcd. A healthy cluster
+ * must pass all these checks. Returns one message per violation.
  */
 export async function violations(site: Site, agent: AgentName): Promise<readonly string[]> {
   const primary = await site.primary();

@@ -10,11 +10,11 @@ import { cutPower, type ActiveFault } from './power.js';
 
 const changeMs = 4_000;
 /**
- * How long clients write while one standby is cut off. Commits do not wait for this standby. Keep this time short, so
- * that `pgcm supervise` does not notice that the standby is cut off.
+ * How long clients write while the asynchronous standby is cut off. Keep this time short, so that `pgcm supervise` does
+ * not notice that the standby is cut off.
  */
 const behindMs = 700;
-/** Writes WAL. Unlike a commit of data, this statement does not wait for a standby. */
+/** Returns SQL that generates WAL. Unlike an INSERT, it does not wait for the synchronous standby. */
 const wal = (megabytes: number): string =>
   `SELECT pg_logical_emit_message(false, 'torture', repeat('x', 1000000)) FROM generate_series(1, ${megabytes})`;
 const lastWal = wal(4);
@@ -32,7 +32,7 @@ const unconfirmedMs = 1_000;
 
 /**
  * Kills PostgreSQL on the entitled standby, which is the synchronous standby that etcd lists as promotable. Waits up to
- * 4 s for pgcm to update this list. Then cuts the power of the primary.
+ * 4 s for pgcm to update the entitlement record. Then cuts the power of the primary.
  */
 export async function powerAtChange(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -116,8 +116,8 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
 }
 
 /**
- * The primary loses its power. A standby announces in etcd that it will be promoted. Then the test freezes etcd, so the
- * new primary cannot record that its promotion is complete. It accepts writes, but must not acknowledge them. Then it
+ * The primary loses its power. A standby announces its promotion in etcd. Then the test freezes etcd, so the standby
+ * becomes the primary but cannot record this. The new primary accepts writes, but must not acknowledge them. Then it
  * loses its power, too. If another node becomes the primary, every node must discard these writes.
  */
 export async function lostClaim(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {

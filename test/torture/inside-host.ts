@@ -8,7 +8,7 @@ import type { Site } from './site.js';
 /** A shell pattern. It matches one directory, because each host has only one version of PostgreSQL. */
 const dataDirectory = '/var/lib/postgresql/*/main';
 const filler = '/var/lib/postgresql/filler';
-/** Prints the state of every process. Processes that exit while the command runs are skipped. */
+/** A shell command that prints the state of every process. Processes that exit while the command runs are skipped. */
 const allProcesses = 'cat /proc/[0-9]*/stat 2>/dev/null';
 /** A MAC address that no host has. */
 const nowhere = '02:00:00:00:00:99';

@@ -13,9 +13,9 @@ export function lost(
 /**
  * Finds primaries that acknowledged writes at the same time. There are two cases:
  * - Two servers acknowledged writes on the same timeline.
- * - A server acknowledged a write on an older timeline, and this write was sent after the first acknowledgement on a
- *   newer timeline. A write that was sent earlier does not count, because its acknowledgement may simply have been
- *   delayed.
+ * - After a new primary (on a higher timeline) had acknowledged its first write, a client sent a write to an old
+ *   primary, which still acknowledged it. A write that was sent earlier does not count, because its acknowledgement may
+ *   simply have been delayed.
  * @returns one sentence for each conflict
  */
 export function conflicts(acknowledged: readonly Acknowledged[]): readonly string[] {

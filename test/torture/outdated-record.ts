@@ -13,10 +13,10 @@ const nobodyMs = 5_000;
 
 /**
  * Checks that a restore of etcd does not lead to a wrong promotion. etcd holds a record of the members that may be
- * promoted. The test backs up etcd, makes a standby in that record miss some commits, and restores the backup. Then the
- * primary loses power. pgcm must not promote any member. Finally, the test runs `pgcm adopt` to write a new record that
- * names the other standby, which has every commit. The cluster must be healthy when the test begins. Returns what went
- * wrong, or undefined if the test passed.
+ * promoted. The test backs up etcd. It then stops a standby that the record lists, so this standby misses some commits.
+ * Next, it restores the backup and cuts the power of the primary. pgcm must not promote any member. Finally, the test
+ * runs `pgcm adopt` to write a new record that names the other standby, which has every commit. The cluster must be
+ * healthy when the test begins. Returns what went wrong, or undefined if the test passed.
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -83,8 +83,8 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 
 /**
  * Retries `pgcm adopt` until it succeeds. The command fails for the first few seconds, because etcd still shows the old
- * primary as running. Each attempt gets a long timeout. If an attempt timed out after it had written the record, pgcm
- * would refuse all later attempts.
+ * primary as running. Each attempt gets a long timeout. If an attempt wrote the record and then timed out, every retry
+ * would fail, because `pgcm adopt` refuses to replace a valid record.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

@@ -15,8 +15,8 @@ const withoutOneMs = 30_000;
  */
 const recoveryMs = 60_000;
 /**
- * Used instead of `recoveryMs` if Pacemaker runs the stock `pgsql` agent. It is longer, because this agent leaves a
- * lock file on an old primary, and does not start PostgreSQL there until the test has deleted the file.
+ * Used instead of `recoveryMs` if Pacemaker runs the stock `pgsql` agent. With this agent, recovery takes longer: an
+ * old primary cannot start until the test has deleted the agent's lock file.
  */
 const stockRecoveryMs = 180_000;
 

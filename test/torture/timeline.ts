@@ -25,7 +25,8 @@ export class Timeline {
   }
 
   /**
-   * Reads the latest results of the clients. Logs long gaps between writes, and the first write on each new primary.
+   * Processes the write results that the test clients have added since the last call. Logs long gaps between writes,
+   * and the first write on each new primary.
    */
   follow(records: readonly WriterRecord[]): void {
     const seen = this.#seen;

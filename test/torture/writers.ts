@@ -80,14 +80,14 @@ export class Writers {
   }
 
   /**
-   * Finds the clients with no acknowledged write in the last `withinMs`. Returns one name per client, such as
-   * "PgBouncer on app01".
+   * Finds the clients with no acknowledged write in the last `withinMs`. For each of them, returns what it connects to,
+   * such as "PgBouncer on app01".
    */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** Finds the clients that have no acknowledgement for any write sent after `moment`. Returns one name per client. */
+  /** Like silent(), but finds the clients that have not sent a successful write since `moment`. */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

@@ -52,7 +52,7 @@ describe('reading an IP address', () => {
   }
 });
 
-describe('quoting', () => {
+describe('quoting of untrusted text', () => {
   it('escapes all control characters, even those that JSON.stringify does not escape', () => {
     const quoted = quote('a\u0000b\nc\u007fd\u009be\u001b[31m');
     assert.equal(quoted, '"a\\u0000b\\nc\\u007fd\\u009be\\u001b[31m"');

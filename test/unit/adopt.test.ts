@@ -56,7 +56,7 @@ describe('pgcm adopt', () => {
       (error) => hasCode(error, 'refused') && why.test(error.message),
     );
 
-  it('writes a record that entitles only NODE, and raises its counter and highest timeline above all known values', async () => {
+  it('writes a record that lists only NODE and supersedes all earlier records', async () => {
     await adopt(options, never);
     const { counter, highest, ...rest } = store.record;
     assert.deepEqual(rest, {
@@ -95,7 +95,7 @@ describe('pgcm adopt', () => {
     assert.deepEqual(store.record, healthy);
   });
 
-  it('refuses if NODE is not the local node, if the data belongs to another cluster, or if there is no quorum', async () => {
+  it('refuses if NODE is not the local node, if its data directory belongs to another cluster, or if there is no quorum', async () => {
     await refuses({ node: 'pg02' }, /this node is pg01, not pg02/);
     await refuses(
       { seen: () => Promise.resolve({ system: '1', timeline: 1, counter: 1 }) },

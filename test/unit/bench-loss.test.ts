@@ -85,7 +85,7 @@ describe('the benchmark results for the loss of a primary', () => {
     assert.deepEqual(fencing_ms, { min: 40, median: 65, max: 90 });
   });
 
-  it('use the Pacemaker log to measure how long the last fencing of the host took', () => {
+  it('take the duration of the most recent fencing of a host from the Pacemaker log', () => {
     const log = [
       'Nov 30 15:20:00.100 pg02 pacemaker-controld  [1] (controld_execute_fence_action) 	notice: Requesting fencing (off) of node pg01 | action=1 timeout=60000',
       'Nov 30 15:20:09.000 pg02 pacemaker-controld  [1] (tengine_stonith_callback) 	notice: Fence operation 2 for pg01 succeeded',

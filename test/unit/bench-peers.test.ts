@@ -74,8 +74,8 @@ describe('the table that compares the failover tools', () => {
 });
 
 /**
- * Fake hosts. `off` and `on` are values of transaction_read_only: a host with `off` accepts writes. A host marked
- * `gone` refuses connections. A host marked `breaks` fails the first query.
+ * Fake PostgreSQL hosts. The states `off` and `on` are values of transaction_read_only, so `off` means writable. A host
+ * marked `gone` refuses connections. A host marked `breaks` fails the first query.
  */
 class Hosts {
   readonly opened: string[] = [];

@@ -51,7 +51,7 @@ describe('the results of the benchmark with many proxies', () => {
     const applied = [saw('a', 6, 110), saw('b', 5, 105), saw('b', 6, 120)];
     const found = figures(burst, applied);
     assert.equal(found.missed, 0);
-    // Delays are not measured for a burst (routes in quick succession), because a proxy may skip some of them.
+    // A proxy may skip routes that are published in a burst, so their latency is not measured.
     assert.ok(Number.isNaN(found.applied_ms.max));
   });
 

@@ -48,7 +48,7 @@ describe('the command line', () => {
     assert.deepEqual(parsed('proxy --etcd-user failover').topic, 'proxy');
   });
 
-  it('has two names for show-config', () => {
+  it('accepts "config show" as an alias for show-config', () => {
     assert.equal(parsed('config show').topic, 'show-config');
     assert.equal(parsed('--etcd-timeout 1s config --lock-timeout 1s show').topic, 'show-config');
     assert.deepEqual(problems('config'), [
@@ -89,7 +89,7 @@ describe('the command line', () => {
     assert.deepEqual(problems('help', 'prxy'), ['"prxy": no such command, did you mean proxy?']);
   });
 
-  it('reports all mistakes', () => {
+  it('reports all mistakes at once', () => {
     assert.deepEqual(
       problems(
         'failver',
@@ -133,7 +133,7 @@ describe('the command line', () => {
     assert.deepEqual(problems('--nonsense', 'proxy'), ['--nonsense: no such option']);
   });
 
-  it('never repeats a possible password in an error message', () => {
+  it('never quotes an argument in an error message if it could be a password', () => {
     const all = [
       ...problems('proxy', '--pgbouncer-pasword=hunter2'),
       ...problems('proxy', '--pgbouncer-pasword', 'hunter2'),

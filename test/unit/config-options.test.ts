@@ -259,7 +259,7 @@ describe('the options', () => {
       );
   });
 
-  it('cannot be documented in a file whose options:start and options:end markers are swapped', () => {
+  it('are not inserted into a document whose options:start and options:end markers are swapped', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });

@@ -38,7 +38,7 @@ describe('the connection URI', () => {
     assert.match(uri({ role: 'replica', fallback: 'primary' }), /target_session_attrs=prefer-standby&/);
   });
 
-  it('encodes special characters in names, and puts IPv6 addresses in brackets', () => {
+  it('percent-encodes the user and database names, and puts IPv6 addresses in brackets', () => {
     const whole = topologyOf('pg01');
     const members = whole.members.map((one, at) => ({ ...one, address: `fd00::${at + 1}` }));
     const found = uri({ user: "o'b@x:/?#%", database: 'a b/ü*' }, 'fd00::1', { ...whole, members });

@@ -73,7 +73,7 @@ describe('the parser for the output of crm_mon', () => {
     assert.equal(parse(unclean).primary.kind, 'none');
   });
 
-  it('lists the clone resources that Pacemaker has if the configured one is missing', () => {
+  it('fails if the configured clone resource is missing, and lists the existing ones', () => {
     refused(healthy, /no clone named other .*msPostgresql.*pacemaker-resource/, 'other');
   });
 

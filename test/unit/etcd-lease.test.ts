@@ -52,13 +52,13 @@ async function lostAfter(lease: Lease, start: number): Promise<number> {
 }
 
 describe('a lease', () => {
-  it('is lost after 90% of its TTL, measured from when it was requested, not from when etcd replied', async () => {
+  it('is lost if it is not renewed within 90% of its TTL, counted from when it was requested', async () => {
     const etcd = new FakeLeases(fails);
     etcd.grantAfter = 1_500;
     const start = performance.now();
     const lease = await Lease.grant(etcd, 3, forever);
     const took = await lostAfter(lease, start);
-    // If the TTL started with etcd's reply, the lease would be lost after 4.2 s.
+    // If the TTL were counted from etcd's reply, the lease would be lost after 4.2 s.
     assert.ok(
       took >= 2_690 && took < 4_000,
       `the lease of 3 s must be lost after 2.7 s, but was lost after ${took} ms`,
@@ -82,7 +82,7 @@ describe('a lease', () => {
     const lease = await Lease.grant(etcd, 6, forever);
     await eventually(() => sent > 0);
     const took = await lostAfter(lease, sent);
-    // If the TTL started with etcd's reply, the lease would be lost after 7.4 s.
+    // If the TTL were counted from etcd's reply, the lease would be lost after 7.4 s.
     assert.ok(
       took >= 5_390 && took < 7_300,
       `the lease of 6 s must be lost after 5.4 s, but was lost after ${took} ms`,

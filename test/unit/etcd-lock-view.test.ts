@@ -9,7 +9,8 @@ const forever = new AbortController().signal;
 type Over<T> = (elapsed: number) => T;
 
 /**
- * A fake etcd in which a switchover holds the failover lock. A running switchover keeps renewing the lock's lease.
+ * A fake etcd in which a switchover holds the failover lock. The switchover counts as alive while its process keeps
+ * renewing the lock's lease.
  * @param remaining the lease's remaining TTL in ms, or undefined once the lease has expired
  * @param term the Raft term of etcd. It rises when etcd elects a new leader
  */

@@ -42,7 +42,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(view, [kv('a', 9n)], 9n), 'same');
   });
 
-  it('ignores a change that an earlier read already contained', () => {
+  it('ignores a watch event that is not newer than the last read', () => {
     const view = new View();
     read(view, [kv('a', 9n)], 12n);
     assert.ok(!view.apply([put('a', 8n)]));
@@ -70,7 +70,7 @@ describe('the view of keys in etcd', () => {
   });
 
   // If a linearizable read returns an older revision than an earlier read, etcd was restored from a backup.
-  it('is replaced if etcd answers with an older revision than before', () => {
+  it('notices a restore and replaces its keys if the etcd revision goes backwards', () => {
     const view = new View();
     read(view, [kv('a', 900n), kv('b', 995n)], 1_000n);
     assert.equal(read(view, [kv('a', 900n)], 990n), 'restored');

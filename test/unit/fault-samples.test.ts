@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { doublePrimaries, primaryPeriods, type Sample } from '../faults/samples.js';
 
 /**
- * Builds the samples of a node that is polled every 200 ms and answers in 5 ms. Each sample has the timeline on which
- * the node accepts writes, if any.
+ * Builds the samples of a node that is polled every 200 ms and answers in 5 ms. `timelines` has one entry per poll: the
+ * node's timeline if it accepts writes, otherwise undefined.
  */
 function samples(from: number, ...timelines: readonly (number | undefined)[]): readonly Sample[] {
   return timelines.map((timeline, index) => {

@@ -17,8 +17,8 @@ const held = (id: string | undefined): FoundLock => ({
 /**
  * A switchover takes the failover lock in etcd, and asks the cluster manager (such as Pacemaker) to move the primary.
  * If `pgcm failover` dies, a background task (the janitor) withdraws this move request. pgcm's predecessor,
- * pgsql-cluster-manager, stores no switchover id in the failover lock or in its move requests. These tests call such
- * switchovers and requests "unnamed".
+ * pgsql-cluster-manager, stores no switchover id in the failover lock or in its move requests. A request without an id
+ * is called "unnamed".
  */
 describe('the janitor, which withdraws move requests left behind by dead switchovers', () => {
   let manager: FakeManager;

@@ -98,7 +98,7 @@ describe('the loop that runs PostgreSQL', () => {
 
   /**
    * A fake PostgreSQL. A call fails if `failures` contains an error for it. Each successful call makes the member a
-   * healthy standby again, except for a fast stop, which is only the step before pg_rewind.
+   * healthy standby again. The exception is a fast shutdown, because pg_rewind still has to follow.
    */
   function fakeServer(): Server {
     const does = (name: string): Promise<void> => {
@@ -152,7 +152,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(reports.includes('copying the data of pg01: 50 % of 100 MB'));
   });
 
-  it('the loop keeps sending heartbeats, even during a long pg_rewind', async () => {
+  it('the loop keeps notifying the watchdog, even during a long pg_rewind', async () => {
     const before = turns;
     await eventually(() => turns > before);
     rewinding = new Promise((resolve) => (rewound = resolve));
@@ -166,7 +166,7 @@ describe('the loop that runs PostgreSQL', () => {
     await eventually(() => view === standby);
   });
 
-  it('the loop starts, reconnects, stops or promotes PostgreSQL, as the situation requires', async () => {
+  it('as needed, the loop starts PostgreSQL, points it to the primary, stops it or promotes it', async () => {
     await becomes({ local: 'stopped' });
     await becomes({ stream: 'elsewhere' });
     await becomes({ local: 'remains' });
@@ -175,7 +175,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('promote 4'));
   });
 
-  it('a standby postpones its repairs for a limited time during a switchover to another member', async () => {
+  it('during a switchover to another member, a standby postpones its own repair, but not forever', async () => {
     const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
     requests(move);
     view = { ...standby, stream: 'differs' };

@@ -69,7 +69,7 @@ describe('the promotion of a member', () => {
     assert.deepEqual([...entitled], [['pg02', 0x200n]]);
   });
 
-  it('with sync-mode=strict, commits keep waiting for a standby', async () => {
+  it('with sync-mode=strict, commits still wait for a standby after the promotion', async () => {
     options = { ...options, strict: true };
     await promote();
     assert.match(postgres.names, /barrier/);
@@ -95,7 +95,7 @@ describe('the promotion of a member', () => {
     assert.equal(postgres.names, '');
   });
 
-  it('PostgreSQL stops without acknowledging a commit if another member claims a timeline meanwhile', async () => {
+  it('if another member claims a timeline during the promotion, PostgreSQL is stopped before it acknowledges any commit', async () => {
     onPromote = () =>
       store.put({ ...store.record, counter: 9, claim: { member: 'pg03', timeline: 6 }, highest: 6 });
     await assert.rejects(promote(), /pg02 was not promoted to timeline 5.*now names pg03/);
@@ -112,7 +112,7 @@ describe('removing a member from the record of who may be promoted', () => {
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('removing an unlisted member still rewrites the record, to invalidate delayed writes that would add the member', async () => {
+  it('the record is rewritten even if the member is already gone, so that a delayed write cannot add the member again', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

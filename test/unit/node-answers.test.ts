@@ -62,7 +62,7 @@ describe('the health checks for a load balancer', () => {
   let known: Knowledge;
   beforeEach(() => (known = new Knowledge()));
 
-  it('/primary succeeds if the route, PostgreSQL and the cluster manager agree, and there is quorum', () => {
+  it('/primary succeeds on a node with quorum if the route, PostgreSQL and the cluster manager all show it as primary', () => {
     isYes(known.answers().primary(), /10\.77\.0\.11, published with revision 7/);
     isYes(known.answers().readOnly(MEGABYTE), /primary at/);
     isNo(known.answers().replica(MEGABYTE), /not in recovery/);

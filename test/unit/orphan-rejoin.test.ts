@@ -12,7 +12,10 @@ import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
 
-/** "This node" is the old primary pg01, whose PostgreSQL is down. pg02 is the new primary. */
+/**
+ * A rejoin restarts the old primary as a standby. In these tests, "this node" is the old primary pg01, whose PostgreSQL
+ * is down. pg02 is the new primary.
+ */
 describe('automatic rejoin of the old primary after `pgcm failover` has died', () => {
   let owner: FoundLock | undefined;
   let history: FakeHistory;
@@ -115,7 +118,7 @@ describe('automatic rejoin of the old primary after `pgcm failover` has died', (
     await eventually(() => rejoined.length === 2);
   });
 
-  it('waits while this node is still the primary, and while the new primary is not known', async () => {
+  it('waits while this node is still the primary or the new primary is unknown', async () => {
     state = 'primary';
     orphan.serves({ switchover: 'dead' });
     await nothingHappens();
@@ -138,7 +141,7 @@ describe('automatic rejoin of the old primary after `pgcm failover` has died', (
     await nothingHappens();
   });
 
-  it('logs a problem once, and tries again', async () => {
+  it('keeps retrying after an error, but logs the error only once', async () => {
     result = new PgcmError('timed-out', 'it does not stream');
     orphan.serves({ switchover: 'dead' });
     await eventually(() => rejoined.length > 3);

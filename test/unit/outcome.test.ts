@@ -58,7 +58,7 @@ const cases: readonly Case[] = [
     says: /rejoin: .*pg_rewind/,
   },
   {
-    what: 'the check refused the switchover',
+    what: 'the switchover was refused in the step "check"',
     result: { failure: failure('check', 'refused') },
     move: moves.no,
     status: 3,

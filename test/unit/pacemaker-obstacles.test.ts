@@ -17,7 +17,10 @@ const fixture = (...path: string[]): string => readFileSync(packageFile('test', 
 const healthy = fixture('crm_mon', 'healthy.xml');
 const operators = fixture('cib', 'operator-constraints.xml');
 
-/** At this time, the constraint `old` in the fixture has expired, but `cli-prefer-msPostgresql` is still active. */
+/**
+ * The simulated current time. By then, the constraint `old` in operator-constraints.xml has expired, but
+ * `cli-prefer-msPostgresql` is still active.
+ */
 const now = Date.parse('2026-11-21T13:06:00Z');
 
 function obstacles({
@@ -58,7 +61,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.equal(found.wayOut, 'run: crm_attribute --name maintenance-mode --delete');
   });
 
-  it('an unmanaged clone, stop-all-resources, and a node in maintenance or standby mode are reported', () => {
+  it('these are obstacles: an unmanaged clone, stop-all-resources, and a node in maintenance or standby mode', () => {
     const unmanaged = healthy.replace('unique="false" managed="true"', 'unique="false" managed="false"');
     assert.match(only({ mon: unmanaged }).wayOut, /--resource msPostgresql --meta .*is-managed/);
     const stopped = healthy.replace('stop-all-resources="false"', 'stop-all-resources="true"');
@@ -177,7 +180,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       'id="c" rsc="pgsql" node="pg02" score="-INFINITY"',
       'id="d" rsc="msPostgresql" role="Promoted" node="arbiter" score="-INFINITY"',
       'id="cli-ban-msPostgresql-on-arbiter" rsc="msPostgresql" node="arbiter" score="-INFINITY"',
-      // This pattern is not a valid regular expression in JavaScript.
+      // JavaScript cannot parse this regular expression, so pgcm assumes that it matches.
       'id="e" rsc-pattern="[[" role="Promoted" node="pg01" score="INFINITY"',
     ];
     for (const one of holding)

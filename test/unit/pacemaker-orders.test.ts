@@ -78,7 +78,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('if pgcm exits during an action, it closes the socket silently, because Pacemaker would count an error reply as a resource failure', async () => {
+  it('pgcm sends no answer if it exits during an action, because Pacemaker would count an error as a resource failure', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);
@@ -86,7 +86,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.deepEqual(await answers, ['', '']);
   });
 
-  it('if the Pacemaker node name differs from member-name, the actions "start" and "promote" fail, but "monitor" and "stop" work', async () => {
+  it('if the Pacemaker node name differs from the option member-name, "start" and "promote" fail, but "monitor" and "stop" work', async () => {
     report({});
     for (const action of ['start', 'promote', 'validate-all']) {
       assert.match(await ask(action, 'pg01.example.com'), /^1\n.*set member-name = "pg01.example.com"/);
@@ -110,7 +110,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
   });
 
-  it('with rebuild=no, pgcm rebuilds a half-rewound data directory, but not an intact one', async () => {
+  it('after a failed pg_rewind, rebuild=no protects an intact data directory, but a half-rewound one is still rebuilt', async () => {
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },

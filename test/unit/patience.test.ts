@@ -12,14 +12,14 @@ function holdUp(ms: number): void {
 }
 
 describe('a timeout for answers from other hosts', () => {
-  it('fires when its time is over, and not before', async () => {
+  it('fires at its deadline, and not before', async () => {
     const start = monotonic();
     await new Promise<void>((resolve) => patientTimer(40, resolve));
     const took = monotonic() - start;
     assert.ok(took >= 38 && took < 2_000, `the timer was set to 40 ms, but fired after ${took} ms`);
   });
 
-  it('does not fire after it was cancelled, even if its time is over', async () => {
+  it('does not fire after it was cancelled, even if its deadline has passed', async () => {
     let came = 0;
     const takeBack = patientTimer(20, () => came++);
     holdUp(40);
@@ -28,7 +28,7 @@ describe('a timeout for answers from other hosts', () => {
     assert.equal(came, 0);
   });
 
-  it('after the process was blocked, does not fire until pending answers have been read', async () => {
+  it('lets a stalled process read its pending answers before the timer fires', async () => {
     const server = createServer((socket) => socket.write('here'));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const socket: Socket = connect((server.address() as AddressInfo).port, '127.0.0.1');

@@ -74,7 +74,7 @@ describe('the health checks of a proxy', () => {
     await says(primary, true, /clients are paused \(reason: request:S1\)$/);
   });
 
-  it('fail while a new address of the primary cannot be applied, and say why', async () => {
+  it('fail while the proxy cannot point PgBouncer to a new primary, and say why', async () => {
     routes.put(FIRST);
     await says(primary, true, /\(revision 1\)$/);
     config.failure = new PgcmError('unavailable', 'the disk is full');

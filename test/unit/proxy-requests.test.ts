@@ -20,9 +20,9 @@ const OLD = '10.0.0.1';
 const NEW = '10.0.0.2';
 
 /**
- * A switchover writes a pause request to etcd. Later, it sets the request to `release`, which lets clients continue.
- * The request vanishes if the switchover dies. The route is the address of the primary in etcd. A route counts as
- * "verified" once every PgBouncer of the proxy uses it.
+ * A switchover writes a pause request to etcd. Later, it changes the phase of the request to `release`. This "release"
+ * tells the proxy to resume its clients once the new route (the address of the primary) is "verified": every PgBouncer
+ * of the proxy uses it. The request vanishes from etcd if `pgcm failover` dies.
  */
 describe('a proxy during a switchover', () => {
   let routes: FakeRoutes;
@@ -128,7 +128,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(await bouncer.setting('server_login_retry', stop.signal), LOGIN_RETRY_WHILE_PAUSED);
   });
 
-  it('resumes without a release once the route announced in the request is verified', async () => {
+  it('does not wait for a release if the request announces the new route in advance', async () => {
     await started();
     requests.put(request({ next: first + 1n }));
     await acknowledged();
@@ -267,13 +267,13 @@ describe('a proxy during a switchover', () => {
     await eventually(() => !bouncer.paused);
   });
 
-  it('ends a pause left by an earlier proxy process if there is no pause request', async () => {
+  it('resumes a paused PgBouncer at startup if there is no pause request', async () => {
     bouncer.paused = true;
     start();
     await eventually(() => !bouncer.paused);
   });
 
-  it('ends a pause left by an earlier proxy process if etcd cannot be read in time', async () => {
+  it('resumes a paused PgBouncer at startup if etcd cannot be read in time', async () => {
     bouncer.paused = true;
     requests.follow = (_on, signal) =>
       new Promise((resolve) => signal.addEventListener('abort', () => resolve()));
@@ -311,7 +311,7 @@ describe('a proxy during a switchover', () => {
     await stays(() => written.length === after, 100);
   });
 
-  it('stays paused after an aborted switchover if it was also paused through its control socket', async () => {
+  it('stays paused after an aborted switchover if the proxy was also paused through its control socket', async () => {
     await started();
     const health = await daemon.control.healthCheck(stop.signal);
     assert.deepEqual([health.healthy, health.node], [true, 'app01']);

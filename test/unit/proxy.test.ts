@@ -21,8 +21,8 @@ const SECOND = '10.0.0.2';
 const THIRD = '10.0.0.3';
 
 /**
- * `pgcm supervise` publishes the route (the address of the primary) and the topology (the members and their roles) in
- * etcd.
+ * Tests how the proxy configures PgBouncer from the route (the address of the primary) and the topology (the members
+ * and their roles). `pgcm supervise` publishes both in etcd.
  */
 describe('the proxy', () => {
   let routes: FakeRoutes;
@@ -137,8 +137,8 @@ describe('the proxy', () => {
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // Only the standby entries change. The proxy checks only the primary entries in SHOW DATABASES, so that check does
-    // not reveal the failed RELOAD.
+    // Only the list of standbys changes. The proxy cannot tell from SHOW DATABASES that this RELOAD failed, because it
+    // checks only the databases that should point to the primary.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -244,12 +244,14 @@ describe('the proxy', () => {
   it('applies a newer route immediately instead of waiting to retry the previous one', async () => {
     config.failure = new PgcmError('unavailable', 'writing the file: ENOSPC');
     routes.put(FIRST);
-    // Without the newer route, the next attempt would follow after an hour.
     start({ retryInterval: 3_600_000 });
     await eventually(() => proxy.state.kind === 'failing' && proxy.state.attempt > 1);
     assert.equal(log.of(events.routeError).length, 1);
     config.failure = undefined;
     routes.put(SECOND);
+    // One iteration of the event loop is enough for the fakes, but not for the retry delay.
+    await new Promise(setImmediate);
+    assert.deepEqual(config.writes, [SECOND]);
     await applied(SECOND);
     assert.deepEqual(config.writes, [SECOND]);
   });
@@ -315,8 +317,8 @@ describe('the proxy', () => {
     start();
     await applied(first);
     routes.tell({ kind: 'route', route: { address: parseAddress(second), revision: 1n }, restored: true });
-    // This route could be a stale one from the etcd backup. So the proxy applies it only once the latest topology names
-    // the same primary.
+    // This route could be a stale one from the etcd backup. So the proxy waits until the latest topology names the same
+    // primary.
     await stays(() => proxy.published?.address === first, 30);
     newest.set(next);
     await applied(second);
@@ -362,7 +364,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     named: new Set([...Object.keys(databases), 'report']),
   });
 
-  it('checks the host of each database in the config file, and ignores other databases', () => {
+  it('checks the host of each database that should point to the primary, and ignores other databases', () => {
     const shown = [database('app', FIRST), database('report', SECOND), database('local', undefined)];
     assert.equal(findMismatch(shown, leads({ app: FIRST }), FIRST), undefined);
     assert.match(

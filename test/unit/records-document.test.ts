@@ -9,7 +9,7 @@ import { recordsDocument } from '../../scripts/docs/records.js';
 const document = fileURLToPath(new URL('../../../docs/records.md', import.meta.url));
 
 describe('docs/records.md, which describes the JSON documents of pgcm', () => {
-  it('is current', () => {
+  it('is up to date', () => {
     const text = readFileSync(document, 'utf8');
     assert.ok(
       text === recordsDocument(),

@@ -95,7 +95,7 @@ describe('the registration of a proxy', () => {
     await eventually(() => error() === '');
   });
 
-  it('if the route changes during a short pause, publishes the new route and the resume in one update', async () => {
+  it('publishes a route change during a short pause together with the end of the pause', async () => {
     await paused();
     routed(6n);
     await new Promise((resolve) => setImmediate(resolve));

@@ -55,7 +55,7 @@ describe('an old primary', () => {
     assert.equal(whyRejoinIsUnsafe({ ...rest, primary: later }), undefined);
   });
 
-  it('may rejoin from the first timeline, although that timeline has no history file', () => {
+  it('can rejoin without a history file if it is on timeline 1', () => {
     const { primary } = proven();
     assert.equal(
       whyRejoinIsUnsafe({
@@ -184,7 +184,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('starts PostgreSQL and waits until it streams, if the data has not diverged', async () => {
+  it('if the data has not diverged, starts PostgreSQL and waits until it streams', async () => {
     readmitting('standby');
     setTimeout(() => (state = 'streaming'), 100);
     assert.deepEqual(await rejoin.run(order, pass, never), { kind: 'streaming', already: false });
@@ -235,7 +235,7 @@ describe('the rejoin of an old primary as a standby', () => {
     try {
       dataDirectory = join(folder, "main it's");
       await mkdir(dataDirectory);
-      // An earlier repair has already renamed a data directory to this name.
+      // Simulate an old data directory that an earlier repair has left behind.
       await mkdir(`${dataDirectory}.diverged`);
       evidence = () => Promise.resolve(proven({ timeline: 9 }));
       const outcome = await rejoin.run(order, pass, never);

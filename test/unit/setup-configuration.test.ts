@@ -26,8 +26,8 @@ describe('the files that pgcm init and pgcm join write', () => {
   after(() => rmSync(folder, { recursive: true }));
 
   /**
-   * Loads `config` for `command`, and returns the errors. Ignores unreadable files, because the test creates no
-   * password or key files.
+   * Loads `config` for `command`, and returns the errors. Leaves out errors about unreadable files, because the test
+   * creates no password or key files.
    */
   async function problems(command: CommandName, config: string): Promise<readonly string[]> {
     const file = join(folder, 'config.toml');

@@ -21,20 +21,20 @@ describe('the installer never modifies what a symbolic link points to', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  it('if the link has the name of the temporary file that the installer writes first', async () => {
+  it('even if the link has the name of the temporary file that the installer writes first', async () => {
     symlinkSync(secret, `${path}.pgcm-new`);
     assert.equal(await system.write(path, 'new', access), true);
     assert.deepEqual(stateOf(secret), ['secret', 0o600]);
     assert.deepEqual(stateOf(path), ['new', 0o644]);
   });
 
-  it('if the linked file already has the content to be written', async () => {
+  it('even if the linked file already has the content to be written', async () => {
     symlinkSync(secret, path);
     assert.equal(await system.write(path, 'secret', access), false);
     assert.deepEqual(stateOf(secret), ['secret', 0o600]);
   });
 
-  it('if the link has the name of a folder that pgcm needs', async () => {
+  it('even if the link has the name of a folder that pgcm needs', async () => {
     symlinkSync(folder, path);
     await assert.rejects(system.folder(path, { ...access, mode: 0o755 }), /is a symbolic link/);
     assert.equal(statSync(folder).mode & 0o777, 0o700);

@@ -19,7 +19,7 @@ const absent = (): Promise<never> => Promise.reject(new PgcmError('unavailable',
 /** A PostgreSQL that does not run: every call fails. */
 const nowhere = new Proxy({}, { get: () => absent }) as Postgres & ReplicationControl;
 
-describe('supervise on a host without PostgreSQL, with a cluster manager that needs no polling', () => {
+describe('pgcm supervise on a host without PostgreSQL, with a cluster manager that needs no polling', () => {
   let stop: AbortController;
   let running: Promise<unknown>;
   let manager: FakeManager;
@@ -64,7 +64,7 @@ describe('supervise on a host without PostgreSQL, with a cluster manager that ne
   const leadsTo = (address: string): boolean =>
     routes.reading.kind === 'route' && routes.reading.route.address === address;
 
-  it('publishes the primary, and the next primary after a failover', async () => {
+  it('publishes the address of the primary, and updates it after a failover', async () => {
     await eventually(() => leadsTo('10.77.0.11'));
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     await eventually(() => leadsTo('10.77.0.12'));

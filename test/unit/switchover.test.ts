@@ -145,7 +145,7 @@ describe('a switchover', () => {
   });
 
   for (const dead of ['pg01', 'pg02']) {
-    it(`asks another node to clean up after the move if ${dead} does not answer`, async () => {
+    it(`retries the cleanup on another node if ${dead} does not answer`, async () => {
       const cluster = new FakeCluster();
       cluster.faults.set(`unmigrate via ${dead}`, hang);
       const outcome = await run(cluster, cluster.context({ moveTimeout: 50 }));
@@ -180,7 +180,8 @@ describe('a switchover', () => {
     const outcome = await run(cluster, cluster.context({ promoteTimeout: 50 }));
     assert.equal(outcome.status, 5);
     assert.deepEqual(leftovers(cluster), nothing);
-    // The resume request must name the old primary, because etcd might already have the address of pg02.
+    // The resume request must name the old primary (pg01), because the route in etcd might already point to the target
+    // (pg02).
     assert.ok(
       cluster.deeds.includes('resume pg01 10.77.0.11'),
       `clients must continue on pg01: ${cluster.deeds.join(', ')}`,
@@ -197,7 +198,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('says when the lock will expire if releasing it fails', async () => {
+  it('reports the expiry time of a lock that it could not release', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('unlock', fail('unavailable', 'etcd does not answer'));
     const outcome = await run(cluster);

@@ -18,7 +18,7 @@ import { edited, plants } from '../torture/plants.js';
 import type { Acknowledged } from '../torture/records.js';
 
 /**
- * Plans `count` storms. A storm is a group of faults that the torture test causes within 30 s. The first fault of each
+ * Plans `count` storms. A storm is a group of faults that the torture test injects within 30 s. The first fault of each
  * storm is an opener: a fault that needs a healthy cluster.
  */
 function storms(

@@ -18,7 +18,7 @@ for (const name of ['proxy', 'supervise'] as const) {
       assert.deepEqual(invocation.problems, []);
     });
 
-    it('mentions only existing pgcm options in its comments', () => {
+    it('mentions no unknown pgcm option in its comments', () => {
       const comments = unit.match(/^#.*/gm)?.join('\n') ?? '';
       const named = comments.match(/\b[a-z]+(-[a-z]+)+\b/g) ?? [];
       const unknown = named.filter((word) => !isOptionName(word) && word !== 'pgcm-proxy');
@@ -55,7 +55,7 @@ describe('systemd/patroni.conf', () => {
   });
 });
 
-it('with the systemd drop-ins for Pacemaker, supervise is in the groups pgcm and haclient', () => {
+it('with the systemd drop-ins for Pacemaker, pgcm supervise runs with the groups pgcm and haclient', () => {
   const guide = readFileSync(packageFile('docs', 'install-agent.md'), 'utf8');
   const dropIns = [...guide.matchAll(/systemd\/([a-z]+\.conf)/g)].map(([, name = '']) => name);
   assert.equal(dropIns.length, 2);

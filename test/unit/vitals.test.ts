@@ -5,7 +5,7 @@ import { Vitals } from '../../src/util/vitals.js';
 import { eventually } from '../support/eventually.js';
 
 describe('the check for stuck loops in a daemon', () => {
-  it('reports a loop that has been stuck for too long, until the loop continues', async () => {
+  it('reports a stuck loop, and clears the report when the loop runs again', async () => {
     const vitals = new Vitals();
     const turn = vitals.watch('publishing', 400);
     vitals.watch('patient', 60_000);

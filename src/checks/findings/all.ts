@@ -17,7 +17,7 @@ import { blockerFindings, type BlockerOptions } from './transactions.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
-  /** True if --force was given. Findings with the severity `overridable` then do not stop the switchover. */
+  /** True if --force was given. Findings whose `weight` is `overridable` then do not stop the switchover. */
   readonly force: boolean;
   readonly pauseExpiry: Milliseconds | 'never';
 }

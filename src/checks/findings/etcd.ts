@@ -65,8 +65,8 @@ export function describeHolder({ holder, key }: FoundLock): string {
 }
 
 /**
- * pgcm estimates from earlier switchovers how long clients will wait. If there is no suitable switchover in the
- * history, this function returns a notice with the upper limit (pause-expiry).
+ * pgcm estimates from earlier switchovers how long clients will wait. If the history allows no estimate yet, this
+ * function returns a notice that states the longest possible pause (the option `pause-expiry`).
  */
 export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): readonly Finding[] {
   const listing = valueOf(facts.history);
@@ -85,8 +85,8 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
 }
 
 /**
- * How many switchovers pgcm uses to calculate the expected pause. Older switchovers are ignored, because a cluster
- * changes over the years.
+ * How many recent switchovers pgcm uses to calculate the expected pause. Older switchovers are ignored, because a
+ * cluster changes over the years.
  */
 const LAST = 10;
 
@@ -108,8 +108,8 @@ export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPau
 }
 
 /**
- * Whether this switchover ran without errors until clients continued on the new primary. The pause of a failed
- * switchover is not typical, so it does not count for the estimate.
+ * Whether this switchover paused the clients and released them on the new primary, with no error up to that point. The
+ * pause of a failed switchover is not typical, so it does not count for the estimate.
  */
 function showsPause({ pause, steps }: SwitchoverReport): boolean {
   const released = steps.findIndex(({ name }) => name === reportedSteps.release);

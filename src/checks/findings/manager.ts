@@ -84,7 +84,7 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
 
 /**
  * A switchover asks the cluster manager to move the primary, and removes this request when it finishes. This function
- * reports requests that were not removed, because they would influence which member becomes the primary.
+ * reports leftover requests, which would influence the choice of the next primary.
  * @param isLeftover whether the switchover with this id should have removed its request
  */
 export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
@@ -103,7 +103,7 @@ export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean
 }
 
 /**
- * Reports that there is no primary because every member that may be promoted is down. Reports nothing for a cluster
+ * Returns a finding if there is no primary and every member that may be promoted is down. Reports nothing for a cluster
  * without an entitlement record, because only that record lists the promotable members.
  */
 export function entitlementFindings(facts: Facts): readonly Finding[] {

@@ -9,15 +9,15 @@ import { notice, overridable } from './finding.js';
 export interface BlockerOptions {
   readonly pauseTimeout: Milliseconds;
   /**
-   * Before the pause, pgcm terminates transactions that are at least this old. If this option is undefined, pgcm
-   * terminates none.
+   * Before it pauses the clients, pgcm terminates transactions that are at least this old. If this option is undefined,
+   * pgcm terminates none.
    */
   readonly terminateBlockers: Milliseconds | undefined;
 }
 
 /**
- * pgcm reports an idle transaction that has been open for at least this long, because its client may keep it open for
- * much longer.
+ * A session that is `idle in transaction` is reported once its transaction is this old, because the client might leave
+ * the transaction open for much longer.
  */
 const IDLE: Milliseconds = 1_000;
 
@@ -35,9 +35,9 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 /**
  * The largest shutdown checkpoint, in bytes, that a switchover accepts without --force. This limit applies if pgcm
  * cannot log in to PostgreSQL, and so cannot run CHECKPOINT before the pause. Clients then wait while the shutdown
- * checkpoint writes all dirty pages. pgcm estimates their size from the WAL written since the previous checkpoint.
- * Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most clients tolerate such a
- * wait.
+ * checkpoint writes all dirty pages. pgcm estimates the size of that checkpoint from the amount of WAL that the primary
+ * writes in five minutes. Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most
+ * clients tolerate such a wait.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 
@@ -51,8 +51,8 @@ function withoutRole(
       ? ''
       : `, up to ${formatSize(Math.ceil(writtenLately / MEGABYTE) * MEGABYTE)}`;
   const text =
-    `pgcm cannot query PostgreSQL on this member (${why}). So it does not see open transactions, and makes ` +
-    'no checkpoint before the pause. In a switchover, clients wait until the old primary has written its ' +
+    `pgcm cannot query PostgreSQL on this member (${why}). So it does not see open transactions, and cannot run ` +
+    'CHECKPOINT before the pause. In a switchover, clients wait until the old primary has written its ' +
     `changed pages${size}`;
   const wayOut =
     'create the role that docs/manual.md describes, and set postgres-password-file for supervise';

@@ -44,7 +44,7 @@ function overview(status: ClusterStatus): readonly string[] {
   return rows.map(([what = '', text = '']) => `${what.padEnd(9)}${plain(text)}`);
 }
 
-/** The row "Certs", which shows the certificate that expires first. */
+/** The row "Certs", which shows the earliest expiry date of any certificate, and the host of that certificate. */
 function certificatesText({ certificates }: ClusterStatus): readonly (readonly string[])[] {
   const [first] = certificates.toSorted((a, b) => (a.expires < b.expires ? -1 : 1));
   return first === undefined ? [] : [['Certs', `valid until ${first.expires.slice(0, 10)} (${first.host})`]];

@@ -19,12 +19,14 @@ export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 /** The time between two attempts to connect. */
 const INTERVAL: Milliseconds = 100;
 
-/** If this process was frozen or overloaded for this long, it may have missed the answers of the other host. */
+/**
+ * If this process stalls for longer than this, it may have missed answers, so the host's state is reset to `unknown`.
+ */
 const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. This early warning gives pgcm time
- * to ask the primary through etcd whether it is still alive (see second-opinion.ts).
+ * A host counts as quiet after this fraction of silence-timeout without an answer. If the host runs the primary, this
+ * early warning gives pgcm time to ask it for a sign of life through etcd (see second-opinion.ts).
  */
 const QUIET = 0.4;
 
@@ -33,8 +35,8 @@ const FROZEN: Milliseconds = 5_000;
 
 /**
  * Monitors another host by repeatedly connecting to one of its TCP ports. The kernel of that host answers, even if its
- * programs are busy. So silence means that the host or the network is down. The attempts overlap, so that one lost
- * packet does not make the host look dead.
+ * programs are busy. So silence means that the host or the network is down. Connection attempts overlap, so that one
+ * lost packet does not make the host look dead.
  */
 export class HostWatch {
   readonly #silence: Milliseconds;

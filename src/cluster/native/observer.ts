@@ -19,7 +19,7 @@ export interface ObserverOptions {
   readonly local: Pick<LocalRoles, 'read'>;
   readonly host: Pick<HostWatch, 'watch' | 'state'>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
-  /** Whether all the given standbys stream from this member. */
+  /** Checks whether all the given standbys are streaming from this member. */
   readonly allStream: (standbys: readonly string[], signal: AbortSignal) => Promise<boolean>;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
@@ -58,8 +58,8 @@ const NEXT_IN_LINE: Milliseconds = 300;
 const CONNECT: Milliseconds = 500;
 
 /**
- * pgcm warns if the clock skew between a standby and the primary reaches this value. A host that was frozen can cause a
- * false reading, which lasts until PostgreSQL closes the old replication connection.
+ * pgcm warns if the clock skew between a standby and the primary reaches this value. After a host has been frozen, the
+ * measured skew can be wrong until PostgreSQL closes the old replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -77,9 +77,8 @@ export class Observer {
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
   /**
-   * Whether this member can be sure who the primary is. This is always true while etcd answers. While etcd is
-   * unreachable, it is true on a primary as long as all promotable standbys stream from it, and on a standby as long as
-   * it is streaming.
+   * Whether this member can be sure who the primary is. This is always true while etcd answers. Without etcd, a primary
+   * is sure as long as all promotable standbys stream from it. A standby is sure as long as it is streaming.
    */
   isSure = true;
   /**
@@ -252,8 +251,8 @@ export class Observer {
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
     if (report?.primaryOf === record.timeline) {
-      // If the API port refuses connections, `pgcm supervise` has exited on the primary's host. Its status report in
-      // etcd may then be outdated, so check the port of PostgreSQL.
+      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. Its
+      // status report in etcd may then be outdated, so check the port of PostgreSQL.
       const isAlone = host.state === 'refuses' && listed !== undefined;
       return isAlone && !(await listens(listed.address, listed.port, CONNECT, signal)) ? 'lost' : 'works';
     }
@@ -284,7 +283,7 @@ export class Observer {
     );
   }
 
-  /** Whether at least one promotable standby does not stream from this member. */
+  /** Whether a promotable standby is missing, that is, not streaming from this member. */
   async #lacksStandby(signal: AbortSignal): Promise<boolean> {
     const { shared, member, allStream } = this.#options;
     if (shared.record?.kind !== 'record') return false;

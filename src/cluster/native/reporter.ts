@@ -58,9 +58,9 @@ export class Reporter {
   }
 
   /**
-   * Notes how much WAL this member has when the primary stops answering. The standbys compare these positions to choose
-   * who is promoted. Later positions are ignored to avoid an endless cycle: each report wakes the control loop, which
-   * would then report a newer position.
+   * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
+   * decide which of them is promoted. Always reporting the current position would cause a busy loop: each report wakes
+   * the control loop, which would then report a newer position.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

@@ -18,8 +18,8 @@ export interface SlotKeeperOptions {
 
 /**
  * Maintains a replication slot for each of the other members, so that the local PostgreSQL retains the WAL that they
- * still need. Updating the slots requires a query to the primary, which can be slow. The update runs in the background
- * so that it does not block the control loop, which has to detect a lost primary.
+ * still need. To update its slots, a standby has to query the primary, and that can take a while. The update runs in
+ * the background so that it does not block the control loop, which has to detect a lost primary.
  */
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
@@ -39,7 +39,7 @@ export class SlotKeeper {
     const others = (shared.coordination?.members ?? [])
       .map(({ name }) => name)
       .filter((name) => name !== member);
-    // A new member needs a slot to stream, so a change of members triggers an update immediately.
+    // A new member cannot replicate without a slot, so a change of members triggers an update immediately.
     const isDue = monotonic() >= this.#dueAt || others.join() !== this.#members;
     if (record === undefined || !isDue || this.#work !== undefined) return;
     this.#dueAt = monotonic() + EVERY;

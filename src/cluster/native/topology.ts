@@ -12,7 +12,7 @@ export interface Known {
   readonly hasQuorum: boolean;
 }
 
-/** The cluster as the members describe it in etcd. */
+/** Builds the cluster topology from the entitlement record and the status that each member reports in etcd. */
 export function viewOf(known: Known): ClusterView {
   const { record, coordination, hasQuorum } = known;
   const { members, reports } = coordination;

@@ -30,9 +30,9 @@ const LONGEST = 100_000;
  * environment variables follow, one NAME=VALUE per line. An empty line ends the request. The first line of the answer
  * is the exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
- * If pgcm itself shuts down during an action, it sends no answer. The agent then either retries, or performs the action
- * (monitor or stop) itself. Answering with an error would be worse, because Pacemaker fences the node after a failed
- * stop.
+ * If pgcm itself shuts down during an action, it sends no answer. The agent then retries. If pgcm stays down, the agent
+ * handles monitor, stop and demote on its own. Answering with an error would be worse, because Pacemaker fences the
+ * node after a failed stop.
  */
 export function serveAgent(
   socket: Socket,

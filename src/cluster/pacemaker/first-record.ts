@@ -13,8 +13,8 @@ export interface FirstRecordOptions {
 }
 
 /**
- * In a new cluster, etcd has no record of who may be promoted. Once all members are reachable, the member with the most
- * WAL creates the record. A tie goes to the member whose name sorts first.
+ * Creates the first entitlement record (the list of members that may be promoted) of a new cluster. Once all members
+ * are reachable, the member with the most WAL creates the record. A tie goes to the member whose name sorts first.
  *
  * If the most recent primary were missing from this host's `cluster-members` option, a member with less WAL could win,
  * and commits would be lost. To detect an incomplete list, pgcm compares its length with Pacemaker's clone-max, which

@@ -69,7 +69,7 @@ export class Orders implements Director {
   #interrupt = new AbortController();
   #parts: DirectedParts | undefined;
   #refusedUntil: Milliseconds = 0;
-  /** When this standby last streamed, as far as Pacemaker knows. */
+  /** When `#rate` last saw this standby streaming. */
   #streamedAt: Milliseconds = -STREAMS_SOON;
   #instances: number | undefined;
   /** The parameters of the Pacemaker resource. After pgcm starts, they are undefined until the agent sends them. */
@@ -105,8 +105,8 @@ export class Orders implements Director {
   }
 
   /**
-   * Sends the promotion score and the state of this member to Pacemaker. Each change makes Pacemaker's scheduler run,
-   * which can delay a promotion. So most changes are only sent during a monitor action.
+   * Sends the promotion score and the state of this member to Pacemaker. Each change triggers Pacemaker's scheduler,
+   * which can delay a promotion. So most changes wait until the next monitor action.
    */
   #rate(local: LocalView): void {
     const { member, scores } = this.#options;
@@ -203,7 +203,7 @@ export class Orders implements Director {
         const why = whyUnfit(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
-      // A probe is the first monitor action after Pacemaker restarts. Pacemaker loses the promotion scores in a
+      // Pacemaker calls its first monitor action after a restart a "probe". Pacemaker loses the promotion scores in a
       // restart, so pgcm has to send them again.
       if (order.isProbe) scores.forget();
       return await this.#carryOut(order, signal);
@@ -238,7 +238,8 @@ export class Orders implements Director {
   }
 
   async #start(signal: AbortSignal): Promise<void> {
-    // If the flag is already set, do not interrupt the control loop: it may be repairing PostgreSQL after a demotion.
+    // If `#mayStart` is already set, do not interrupt the control loop: it may be repairing PostgreSQL after a
+    // demotion.
     if (!this.#mayStart) {
       await this.#instead(() => {
         this.#mayStart = true;
@@ -293,7 +294,7 @@ export class Orders implements Director {
         // Clients are waiting. To save time, skip `#isPrimary` if the member is already known to be promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
-        // In a planned move, the old primary has reported that it is no longer the primary. A lost host cannot do that.
+        // The move counts as planned if the old primary has reported that it stepped down. A dead host reports nothing.
         const old = shared.report(shared.trusted?.primary ?? '');
         const isPlanned = old !== undefined && old.state !== 'primary';
         const promoted = await becomePrimary(promotion, isPlanned ? 'planned' : undefined, signal);
@@ -317,7 +318,7 @@ export class Orders implements Director {
 
   /**
    * @returns true if this member is already the primary, and false if it may be promoted now
-   * @throws PgcmError `refused` if this member must not be promoted
+   * @throws PgcmError with the code `refused` if this member must not be promoted
    */
   async #isPrimary({ observer, shared }: DirectedParts, signal: AbortSignal): Promise<boolean> {
     const end = monotonic() + REPLAY;

@@ -20,8 +20,8 @@ export interface Settings {
 }
 
 /**
- * Maps parameters of the Pacemaker resource to the pgcm options that have replaced them. An old configuration of
- * Pacemaker may still contain these parameters. This is allowed as long as they have the same values as the options.
+ * Maps parameters of the Pacemaker resource to the pgcm options that have replaced them. An old Pacemaker configuration
+ * can keep such a parameter, as long as its value matches the option.
  */
 const options: Readonly<Record<string, keyof Settings>> = {
   pgdata: 'postgres-data-dir',

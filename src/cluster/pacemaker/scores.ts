@@ -13,7 +13,7 @@ export type Score = number | '-INFINITY';
 
 export interface Situation {
   readonly member: string;
-  /** The record in etcd that lists who may be promoted. It is undefined if it is missing or cannot be trusted. */
+  /** The record in etcd that lists who may be promoted. Undefined if the record is missing or cannot be trusted. */
   readonly record: Entitlement | undefined;
   readonly local: LocalView;
   /** True if Pacemaker has demoted or started this member, but PostgreSQL is not yet running as a standby. */
@@ -27,7 +27,7 @@ export interface Rating {
   /** The new score, or undefined to keep the current one. */
   readonly score: Score | undefined;
   readonly state: string;
-  /** The replication state. It uses the same values as ocf:heartbeat:pgsql, because monitoring programs know them. */
+  /** The replication state. It uses the values of ocf:heartbeat:pgsql, so that existing monitoring keeps working. */
   readonly dataStatus: string;
 }
 
@@ -107,7 +107,10 @@ export class Scores {
     return this.#send(`master-${this.resource}`, String(score));
   }
 
-  /** Call this if Pacemaker may have lost the last values, for example after a restart. They are then sent again. */
+  /**
+   * Forgets what was sent, so that it is sent again. Call this if Pacemaker may have lost the node attributes, for
+   * example after a restart.
+   */
   forget(): void {
     this.#sent.clear();
   }

@@ -4,7 +4,7 @@ import { PgcmError } from '../../domain/errors.js';
 
 /*
  * The parts of Patroni's REST API responses that pgcm uses. Patroni 3 and 4 differ in details. Unknown fields are
- * ignored. If a state or role is unknown, pgcm shows it in messages, but does not act on it.
+ * ignored. If pgcm does not recognise a state or role, it shows the value in messages, but does not act on it.
  */
 
 const text = z.string().max(1_000);

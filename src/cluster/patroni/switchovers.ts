@@ -41,10 +41,10 @@ const SHOWN: Milliseconds = 1_000;
 const A_MINUTE: Milliseconds = 60_000;
 
 /**
- * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds in the future,
- * because Patroni stores a scheduled request and shows it in GET /cluster. So `pgcm supervise` does not need to store
- * the request itself. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin
- * the switchover.
+ * Requests switchovers through POST /switchover. Instead of asking for an immediate switchover, pgcm schedules it a few
+ * milliseconds ahead. Patroni lists scheduled requests in GET /cluster, so `pgcm supervise` does not have to keep track
+ * of them. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the
+ * switchover.
  */
 export class Switchovers {
   readonly #parts: SwitchoverParts;
@@ -113,9 +113,9 @@ export class Switchovers {
    * Sends the switchover request directly to the leader (the current primary). If another member received it, the
    * leader would not act immediately.
    *
-   * The leader refuses a time that is in the past according to its own clock. pgcm reads that clock from the HTTP Date
-   * header, which has only whole seconds. Within that second, pgcm picks the moment closest to its own clock.
-   * If the leader still refuses, pgcm retries with a later time.
+   * The leader refuses a scheduled time in the past, so pgcm corrects for clock skew. It reads the leader's clock from
+   * the HTTP Date header. This header has only whole seconds, so pgcm assumes the smallest skew that fits. If the
+   * leader still refuses, pgcm retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -166,8 +166,8 @@ export class Switchovers {
    *
    * pgcm never deletes a scheduled switchover. Patroni accepts the deletion even if it is already about to stop the
    * primary. The switchover would then look cancelled, but the primary would still stop. So this call waits until
-   * Patroni has decided, which does not take long.
-   * @throws PgcmError `conflict` if Patroni has not decided in time
+   * Patroni has either run or dropped the switchover, which does not take long.
+   * @throws PgcmError with the code `conflict` if Patroni has not decided in time
    */
   async untilDecided(signal: AbortSignal): Promise<void> {
     const { members } = this.#parts;

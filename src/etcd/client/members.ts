@@ -15,7 +15,7 @@ export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
  */
 const ROUND_PAUSE: Milliseconds = 50;
 
-/** An etcd member that has answered this recently is assumed to be alive. */
+/** An etcd member is assumed to be alive for this long after its last answer. */
 const FRESH: Milliseconds = 500;
 
 /** How often pgcm reads etcd's member list. */
@@ -53,7 +53,7 @@ export class Members {
     this.#open = open;
   }
 
-  /** For messages: `etcd (http://10.77.0.11:2379, http://10.77.0.12:2379)`. */
+  /** The name of the etcd cluster in messages, such as `etcd (http://10.77.0.11:2379, http://10.77.0.12:2379)`. */
   get name(): string {
     return `etcd (${this.#members.map((member) => member.url).join(', ')})`;
   }
@@ -80,8 +80,8 @@ export class Members {
   }
 
   /**
-   * Sends a call, and retries it on other members if necessary. Use this only for reads, and for writes that do no harm
-   * if they are applied twice.
+   * Sends a request, and retries it on other etcd members if necessary. Use this only for reads, and for writes that do
+   * no harm if they are applied twice.
    * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`
    */
   async repeatable<T>(
@@ -145,9 +145,9 @@ export class Members {
   }
 
   /**
-   * Sends a call at most once. First tests the current member with `probe`, so that the call is not sent to a frozen
-   * member. Skips this test if the member has just answered another call.
-   * @throws PgcmError `in-doubt` if the call was sent but not answered; otherwise the same codes as `repeatable`
+   * Sends a request at most once. First tests the current etcd member with `probe`, so that the request is not sent to
+   * a frozen member. Skips this test if the member has just answered another request.
+   * @throws PgcmError with the code `in-doubt` (sent, but not answered), `unavailable`, `timed-out` or `aborted`
    */
   async once<T>(
     what: string,
@@ -181,7 +181,7 @@ export class Members {
     return () => this.#onMove.delete(listener);
   }
 
-  /** `close` aborts this signal. */
+  /** A signal that is aborted when `close()` is called. */
   get closed(): AbortSignal {
     return this.#closed.signal;
   }

@@ -18,7 +18,7 @@ export interface Watcher {
   /** @param revision the current revision on the etcd member */
   onCreated(revision: Revision): void;
   onEvents(events: IWatchResponse['events']): void;
-  /** Called after the last event. */
+  /** Called when the watch ends. No events follow. */
   onEnd(why: MemberFailure): void;
 }
 
@@ -224,9 +224,9 @@ class SignOfLife {
     this.#ask();
     if (this.#habit.answers === 'never' || this.#patience !== undefined) return;
     this.#patience = patientTimer(TIMEOUT, () => {
-      // A member that has never answered may be frozen, or its version may be too old to answer. End this stream in
-      // case the member is frozen, but assume from now on that it runs an old version. Later streams to this member
-      // have no timeout until it answers a progress request.
+      // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. End this
+      // stream in case it is frozen. Also disable the timeout until its first answer, or every stream to an old etcd
+      // would time out.
       if (this.#habit.answers === 'not-known') this.#habit.answers = 'never';
       this.#onSilence(`this etcd member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });

@@ -3,9 +3,8 @@ import type { KeyValue } from './kv.js';
 import type { Change } from './watch-stream.js';
 
 /**
- * A local copy of some etcd keys. It comes from reads and watches, whose results can arrive in any order. The state
- * with the higher revision is the newer one. An older state never replaces a newer one, unless etcd was restored from a
- * backup.
+ * A local copy of some etcd keys. It is updated by reads and watches, whose results can arrive in any order. The result
+ * with the highest revision wins, unless etcd was restored from a backup.
  */
 export class View {
   #asOf: Revision = -1n;
@@ -47,9 +46,9 @@ export class View {
 
   /**
    * Detects that etcd was restored from a backup. This view knows every change up to its own revision. So if a read
-   * returns an unknown change at or below that revision, etcd's history was replaced. This works even if new writes
-   * have already taken etcd past that revision. Comparing cluster IDs would not work, because a restore can keep the
-   * ID.
+   * returns an unknown change at or below that revision, etcd's history was replaced. This check works even if writes
+   * after the restore have already raised etcd's revision above that of this view. Comparing cluster IDs would not
+   * work, because a restore can keep the ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
     // If the watch delivered changes during the read, this view cannot be compared with the result of the read.

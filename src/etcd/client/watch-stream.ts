@@ -19,12 +19,12 @@ export interface WatchStream {
 }
 
 /**
- * Watches keys on one etcd member, beginning at a revision. After the watch has ended, the caller has to read the keys
- * and open a new watch. This function does not use the etcd3 library's watcher, which reconnects automatically after a
- * failure and can silently miss changes.
+ * Watches keys on one etcd member, beginning at a revision. After the watch has ended, the caller has to read the
+ * current values again, and open a new watch. This function does not use the etcd3 library's watcher, which reconnects
+ * automatically after a failure and can silently miss changes.
  *
- * The watch ends when the member loses its leader (`hasleader` in etcd) or stops answering heartbeats (etcd's progress
- * requests). Heartbeats are needed because a frozen member keeps its connection open.
+ * The watch ends when the etcd member has no leader, or stops answering heartbeats (etcd's progress requests).
+ * Heartbeats are needed because a frozen member keeps its connection open.
  *
  * @param limits `timeout` limits the wait for etcd to confirm the watch. `signal` can abort the watch at any time.
  * @returns the watch, after etcd has confirmed it
@@ -79,7 +79,7 @@ export async function openWatch(
   } catch (error) {
     const failure = memberFailure(member.url, error);
     close(failure.message);
-    // The member does not answer on this stream, so end the other watches on the stream, too.
+    // etcd does not answer on this stream, so end the other watches on the stream, too.
     if (failure.kind === 'timed-out') stream.end(failure);
     throw failure;
   }

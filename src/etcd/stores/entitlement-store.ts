@@ -22,7 +22,7 @@ const timeline = (description: string): z.ZodNumber =>
 
 const json = z.object({
   system: decimal('The system identifier of PostgreSQL.'),
-  counter: count('A number that increases with every write.'),
+  counter: count('A number that increases each time this record is written.'),
   primary: z.string().regex(MEMBER_NAME).meta({ description: 'The last confirmed primary.' }),
   timeline: timeline('The timeline of that primary.'),
   claimant: z
@@ -33,7 +33,7 @@ const json = z.object({
   entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
     description:
       'The primary and the standbys that have every acknowledged commit. Each member name maps to the WAL position ' +
-      'at which this member was added.',
+      'at which the member was added to this list.',
   }),
   highest: timeline('The highest timeline that was ever reserved.'),
 });

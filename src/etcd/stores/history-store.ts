@@ -81,8 +81,8 @@ export const switchoverReport = new JsonRecord(
 const KEPT = 100;
 
 /**
- * The reports of finished switchovers in etcd, in the order in which etcd received them. They are not sorted by
- * timestamp, because clocks can jump.
+ * The reports of finished switchovers in etcd. They are sorted by etcd revision instead of by timestamp, because clocks
+ * can jump.
  *
  * The report is the only thing that a switchover writes without holding the failover lock. The switchover writes it at
  * the very end, after it has released or lost the lock. Each report has its own key, so no switchover overwrites the

@@ -19,9 +19,9 @@ const TTL: Milliseconds = 10_000;
 const POLL_INTERVAL: Milliseconds = 2_000;
 
 /**
- * The failover lock, which allows only one switchover at a time. The option etcd-postgres-master-key sets the
- * prefix of its keys. pgcm's predecessor pgsql-cluster-manager uses the same keys, so the two programs cannot move the
- * primary at the same time. See lock-key.ts.
+ * The failover lock, which allows only one switchover at a time. The option etcd-postgres-master-key sets the prefix of
+ * the lock's keys in etcd. pgcm's predecessor pgsql-cluster-manager uses the same keys, so the two programs cannot move
+ * the primary at the same time. See lock-key.ts.
  */
 export class EtcdFailoverLock implements FailoverLock {
   readonly #etcd: Etcd;
@@ -190,7 +190,7 @@ export class EtcdHeldLock implements HeldLock {
     ).catch((error: unknown) => this.#lose(error));
   }
 
-  /** Keys that must disappear with the lock are written under this lease. */
+  /** The etcd lease of the lock. Attach a key to this lease if the key must disappear together with the lock. */
   get lease(): LeaseId {
     return this.#lease.id;
   }

@@ -94,7 +94,9 @@ export class EtcdPauseRequests implements PauseRequests {
     return before !== undefined;
   }
 
-  /** @throws PgcmError `lock-lost` if the lock was lost. The error names the current lock holder. */
+  /**
+   * Applies `change` only while `lock` is held. @throws PgcmError with the code `lock-lost`, naming the current holder
+   */
   async #withLock(
     lock: EtcdHeldLock,
     signal: AbortSignal,

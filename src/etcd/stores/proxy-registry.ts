@@ -86,7 +86,10 @@ export const proxyState = new JsonRecord(
     longest_wait_ms: duration('The longest wait of a client during the last pause.'),
     bouncers: list(
       object({
-        name: text(256, 'The socket of the admin console, as in log messages.'),
+        name: text(
+          256,
+          'The socket of the admin console. Log messages use it as the name of this PgBouncer.',
+        ),
         error: text(1_000, 'Why the admin console does not answer. Empty if it answers.'),
         session_pooled: list(
           text(128, 'a database'),
@@ -151,7 +154,7 @@ export class EtcdProxyRegistry implements ProxyRegistry {
   async seen(signal: AbortSignal): Promise<readonly SeenProxy[]> {
     const kvs = await this.#read(keys.proxiesSeen, signal);
     const reader = new RecordReader(seenProxy, keys.proxiesSeen, (seen) => seen.id);
-    // If the value cannot be read, the key still says which proxy it was.
+    // If the value cannot be parsed, take the proxy's id from the key.
     return kvs.map((kv) => {
       const [seen] = reader.read([kv]).values;
       return seen ?? { id: kv.key.slice(keys.proxiesSeen.length), host: '', since: '' };
@@ -180,9 +183,9 @@ export interface ProxyIdentity {
 }
 
 /**
- * Creates this proxy's registration, an etcd key with a lease. A second, permanent key keeps the proxy known after the
- * lease expires.
- * @throws PgcmError `usage` if proxy-id is not valid as part of an etcd key
+ * Creates this proxy's registration, an etcd key with a lease. A second key has no lease, so that pgcm remembers the
+ * proxy after it has stopped.
+ * @throws PgcmError with the code `usage` if proxy-id is not valid as part of an etcd key
  */
 export function proxyRegistration(
   etcd: Etcd,

@@ -17,7 +17,7 @@ export interface RouteStoreOptions extends ReadOptions {
   readonly onTrouble?: (() => void) | undefined;
 }
 
-/** No address is longer than this. Longer values are refused before they are decoded. */
+/** The size limit for the value of the route key. A larger value cannot be an address, so it is not decoded. */
 const MAX_BYTES = 256;
 
 /** The published route in etcd: one key whose value is the IP address of the primary. */
@@ -44,8 +44,8 @@ export class EtcdRouteStore implements RouteStore {
     const then = [{ put: this.key, value: address }];
     const { succeeded, revision } = await this.#etcd.repeatableTxn({ compare, then }, signal);
     if (succeeded) return { kind: 'published', revision };
-    // The compare-and-swap failed. But this may be a retry of a write that succeeded and whose answer was lost. Or
-    // another node has published the same address, which is just as good.
+    // The compare-and-swap failed. If the key now holds our address, that still counts as success: either an earlier
+    // attempt worked and its response was lost, or another node published the same address.
     const now = await this.read(signal);
     const ours = now.kind === 'route' && now.route.address === address && now.route.revision !== expected;
     return ours ? { kind: 'published', revision: now.route.revision } : { kind: 'changed' };

@@ -32,8 +32,8 @@ export interface AdoptOptions {
   /** Returns the newest version of the entitlement record that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
-   * True if pgcm runs PostgreSQL on all members. In that case, standbys may stay up during `pgcm adopt`, because pgcm
-   * needs a valid record to promote one. But no other node may be running as a primary.
+   * True if pgcm runs PostgreSQL on all members. Standbys can then stay up during `pgcm adopt`, because pgcm never
+   * promotes a standby without a valid entitlement record. A primary on another node must still be stopped.
    */
   readonly isNative: boolean;
   /** If this is true, nothing is written. */
@@ -155,8 +155,8 @@ async function requireOthersDown(
 }
 
 /**
- * A member counts as down only if this is proven. If pgcm itself runs PostgreSQL, a running standby also counts as
- * down, because pgcm will not promote it without a valid record.
+ * Checks whether PostgreSQL is down on a member. When in doubt, the member counts as up. If pgcm itself runs
+ * PostgreSQL, a running standby also counts as down, because pgcm will not promote it without a valid record.
  */
 async function checkDown(
   { name, online, unclean, role }: Member,
@@ -194,9 +194,9 @@ async function checkDown(
 }
 
 /**
- * Members that are down may have seen newer records than this node. A member ignores a record if it has already seen a
- * higher counter (the record's version number) or timeline. Also, a timeline ID must never be reused. So the new record
- * adds these safety margins to the highest timeline and the counter.
+ * Safety margins for the new record's highest timeline and its counter (version number). Members that are down may have
+ * seen higher values than this node has, and would ignore a record with lower ones. Also, a timeline ID must never be
+ * reused.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

@@ -33,7 +33,7 @@ export interface ActivePause {
   complete: boolean;
 }
 
-/** The pauses that are in force now, one for each reason. Each pause with a time limit has a timer that ends it. */
+/** The pauses that are in force now, at most one per reason. Each pause with a time limit has a timer that ends it. */
 export class ActivePauses {
   readonly #pauses = new Map<
     PauseReason,
@@ -71,8 +71,8 @@ export class ActivePauses {
   }
 
   /**
-   * Marks all pauses as incomplete. Call this before a RESUME. While a pause is complete, a periodic check sends PAUSE
-   * again, in case PgBouncer has restarted. After this call, the check no longer does so, even if the RESUME fails.
+   * Clears the `complete` flag of every pause. While this flag is set, a periodic check resends PAUSE in case PgBouncer
+   * has restarted. Call this before a RESUME, so that the check stops resending PAUSE even if the RESUME fails.
    */
   markIncomplete(): void {
     for (const pause of this.#all) pause.complete = false;

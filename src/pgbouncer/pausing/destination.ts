@@ -33,8 +33,7 @@ export interface Destination {
 
 /**
  * Waits until every PgBouncer points to `target`, the address of the new primary.
- * @throws PgcmError `refused` if a PgBouncer still points elsewhere after `timeout`; `aborted` if `signal` ends the
- *   wait
+ * @throws PgcmError with the code `refused` (a PgBouncer still points elsewhere after `timeout`) or `aborted`
  */
 export async function waitUntilLeadingTo(
   destination: Destination,
@@ -66,9 +65,9 @@ async function findObstacle(
 }
 
 /**
- * Returns undefined if PgBouncer has loaded a configuration that points to the new primary, or else a text that says
- * what is wrong. One RELOAD changes all databases together. So it is enough to find one database that has moved from
- * the old primary to the new primary. Databases with a hard-coded host do not matter.
+ * Returns undefined if PgBouncer has loaded a configuration that points to the new primary. Otherwise, returns a
+ * description of the problem. One database that has moved from the old primary to the new one is proof enough, because
+ * RELOAD applies the whole file at once. Other databases may have a hard-coded host, and never move.
  */
 function findMismatch(
   databases: readonly BouncerDatabase[],

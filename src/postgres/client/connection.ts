@@ -55,7 +55,7 @@ export class Connection {
    */
   static start(options: PostgresOptions, onEnd: () => void = () => undefined): Connection {
     const { socketDir: host, timeout, isReplication = false } = options;
-    // The type definitions of the `pg` library lack this parameter.
+    // The type definitions of the `pg` library lack the connection parameter `replication`.
     const replication = isReplication ? { replication: 'database' } : {};
     const made = newClient({ ...options, host }, { connectionTimeoutMillis: timeout, ...replication });
     return new Connection(options, made, onEnd);
@@ -94,7 +94,7 @@ export class Connection {
     }
   }
 
-  /** Closes the socket without a logout, because a frozen server would not answer. */
+  /** Destroys the socket. A graceful disconnect would hang if the server is frozen. */
   destroy(): void {
     this.#new.socket.destroy();
   }
@@ -127,7 +127,7 @@ export class SpareConnection {
   }
 }
 
-/** Names the server in messages. */
+/** Returns a description of the server for error messages. */
 export function placeOf({ socketDir, port }: Pick<PostgresOptions, 'socketDir' | 'port'>): string {
   return `PostgreSQL at ${socketDir}, port ${port}`;
 }

@@ -21,8 +21,8 @@ import { SENDERS, toSender } from './senders.js';
 export type { PostgresOptions } from './connection.js';
 
 /**
- * Added to the normal timeout for `inspect()` and `terminate()`. `inspect()` may have to wait for unresponsive
- * standbys, and `terminate()` waits for the terminated backends to exit.
+ * Extra time that two methods get on top of the normal timeout: `inspect()` may have to wait for unresponsive standbys,
+ * and `terminate()` waits for the terminated backends to exit.
  */
 const INSPECTION: Milliseconds = 3_000;
 
@@ -33,7 +33,7 @@ const INSPECTION: Milliseconds = 3_000;
  * Before the first message from the sender, last_msg_send_time and last_msg_receipt_time are both the start time of the
  * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the sender waits for half of
  * wal_sender_timeout before it sends that message. pgcm does not wait that long. If the receiver has been idle for a
- * second (wait event WalReceiverMain), pgcm assumes that the standby has all WAL. In that case, it uses flushed_lsn as
+ * second (wait event WalReceiverMain), pgcm assumes that the standby has all WAL. The query then uses flushed_lsn as
  * the end of the WAL. During the first second, the lag is unknown.
  */
 const REPLICATION = `

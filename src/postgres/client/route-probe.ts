@@ -10,8 +10,8 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
   /** The time limit for one probe, including the login. By default 1 s. */
   readonly timeout?: Milliseconds;
   /**
-   * Whether `find` keeps its connection open. With an open connection, this process notices immediately when PostgreSQL
-   * dies. By default, `find` closes the connection.
+   * Whether the method `find()` keeps its connection open between probes. This process then notices immediately when
+   * PostgreSQL dies. Off by default.
    */
   readonly keeps?: boolean;
 }
@@ -25,7 +25,7 @@ const TIMEOUT: Milliseconds = 1_000;
  *   connection.
  * - A probe after the server has closed the open connection. PgBouncer has probably lost its connections too, so
  *   clients are already affected.
- * - A probe that follows an unanswered probe. The proxy waits for two unanswered probes before it closes PgBouncer's
+ * - The retry of an unanswered probe. The proxy waits for two unanswered probes before it closes PgBouncer's
  *   connections to a lost primary. Until then, the clients' queries on these connections hang.
  */
 const URGENT_SHARE = 0.3;
@@ -171,9 +171,9 @@ type ProbeAnswer =
   | { readonly kind: 'unknown'; readonly source: string };
 
 /**
- * Asks for a transaction id. If the server returns an id, it accepts writes. The query does not call
- * pg_current_xact_id() on a standby, where this function fails. It also does not call the function in a read-only
- * transaction, where the function returns an id although writes fail.
+ * Asks for a transaction id. If the server returns an id, it accepts writes. The query skips pg_current_xact_id() in
+ * two cases. On a standby, the function would fail. In a read-only transaction, it would return an id although writes
+ * fail.
  */
 const QUERY = `BEGIN;
 SELECT CASE WHEN pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on' THEN NULL

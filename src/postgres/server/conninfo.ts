@@ -31,7 +31,7 @@ export function conninfoTo(
   return [format(parameters), standbyConninfo.trim(), format(more)].filter((part) => part !== '').join(' ');
 }
 
-/** The replication slot of this member on the server from which it streams. */
+/** The name of the replication slot that this member uses on its upstream server. */
 export function ownSlot({ member }: ServerOptions): string {
   return slotOf(member);
 }

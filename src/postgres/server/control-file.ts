@@ -10,8 +10,8 @@ import { parsePosition } from '../../domain/wal-position.js';
 
 export interface ControlFileOptions {
   /**
-   * The folder that contains pg_controldata (postgres-bin-dir). If this is an empty string, pgcm reads PG_VERSION in
-   * the data directory, and searches the standard bin folders of that version.
+   * The folder that contains pg_controldata (the option postgres-bin-dir). If this is an empty string, pgcm reads
+   * PG_VERSION in the data directory, and searches the standard bin folders of that version.
    */
   readonly binDir: string;
   readonly timeout: Milliseconds;
@@ -36,7 +36,7 @@ const FOLDERS = (version: string): readonly string[] => [
 
 /**
  * Reads the control file of a data directory, even if the server is not running.
- * @throws PgcmError with the code `unavailable`, `timed-out` or `invalid-answer`
+ * @throws PgcmError with the code `unavailable`, `timed-out`, `invalid-answer`, or `usage` (the path is relative)
  */
 export async function readControlFile(
   dataDirectory: string,
@@ -82,7 +82,7 @@ async function versionOf(dataDirectory: string): Promise<string> {
   throw new PgcmError('invalid-answer', `${file} contains ${quote(text)} instead of a version`);
 }
 
-/** Parses the output of pg_controldata. @throws PgcmError `invalid-answer` */
+/** Parses the output of pg_controldata. @throws PgcmError with the code `invalid-answer` */
 export function parseControlData(text: string, dataDirectory: string): DataControlFile {
   const bad = (what: string): PgcmError =>
     new PgcmError('invalid-answer', `pg_controldata of ${dataDirectory}: ${what}`);

@@ -8,7 +8,7 @@ import type { ServerOptions } from './options.js';
  * Writes `disabled` to start.conf (beside postgresql.conf), so that only pgcm starts PostgreSQL. By default, Debian's
  * own service would start it at every boot. A running server is not stopped.
  * @returns the path of start.conf, or undefined if there was nothing to change
- * @throws PgcmError `unavailable` if the file cannot be changed
+ * @throws PgcmError with the code `unavailable` if the file cannot be changed
  */
 export async function disableDebianService({
   configFile,

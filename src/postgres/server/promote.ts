@@ -28,8 +28,8 @@ const PATIENCE: Milliseconds = 50;
 
 /**
  * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
- * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Idle sessions cannot delay recovery,
- * so they stay connected, and can write after the promotion.
+ * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Sessions without an open transaction
+ * stay connected, because they cannot delay recovery. They can write after the promotion.
  */
 const END_BLOCKERS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -77,7 +77,7 @@ export async function promote(
 /** The delay between the promotion and the first checkpoint. It gives clients time to connect to the new primary. */
 const CLIENTS_FIRST: Milliseconds = 500;
 
-/** The longest time that `finishPromotion` waits for the barrier (explained below) to be removed. */
+/** The longest time that `finishPromotion` waits for pgcm to unblock commits on the new primary. */
 const BARRIER_LIMIT: Milliseconds = 10_000;
 const NEXT_LOOK: Milliseconds = 50;
 
@@ -86,8 +86,8 @@ const NEXT_LOOK: Milliseconds = 50;
  * the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
- * wait (see synchronous-names.ts). If the barrier is removed during a checkpoint, commits still wait until the
- * checkpoint has ended. So this function first waits until the barrier is removed.
+ * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. If a checkpoint is
+ * running at that time, commits stay blocked until it ends. So this function first waits for the barrier to be removed.
  */
 export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   if ((await sleep(CLIENTS_FIRST, signal)) === 'aborted') return;

@@ -14,7 +14,7 @@ const KILL_LIMIT: Milliseconds = 10_000;
 /** A new file system can contain this folder. The folder does not count as data. */
 export const LOST_AND_FOUND = 'lost+found';
 
-/** The suffix of the folder beside the data directory in which the new data is built. */
+/** The new data is built beside the data directory, in a folder with this suffix. */
 const NEW = '.pgcm-new';
 /** The old data directory is renamed with this suffix before it is deleted. */
 const OLD = '.pgcm-old';
@@ -58,7 +58,7 @@ export async function replaceData(
     throw error;
   }
   // Between the next two renames, there is no data directory. So write a marker file first. After a crash at that
-  // moment, the marker tells pgcm that a replacement was interrupted, and that the data was not lost by accident.
+  // moment, the marker lets pgcm tell an interrupted replacement from data loss.
   await markUnfinished(options, what);
   if (await exists(data)) await rename(data, old);
   await rename(next, data);

@@ -38,7 +38,7 @@ export class PostgresServer implements Server {
    */
   #known: string | undefined;
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
-  /** Aborts `#finish`, which completes a promotion in the background. */
+  /** Aborts `#finish`, which runs the first checkpoint after a promotion in the background. */
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
@@ -53,7 +53,8 @@ export class PostgresServer implements Server {
   look(signal: AbortSignal): Promise<ServerState> {
     const what = `looking at ${this.#options.dataDirectory}`;
     return runWithDeadline(what, LOOK_LIMIT, signal, () => {
-      // Wait for the previous call of `#look()`. Even if it was aborted, it may still be writing state files.
+      // Wait for the previous call of `#look()`. It keeps running after a timeout or an abort, and may still be writing
+      // pgcm's state files.
       this.#looking = this.#looking.then(
         () => this.#look(),
         () => this.#look(),

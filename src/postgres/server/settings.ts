@@ -65,8 +65,8 @@ export async function writeSettings(data: string, settings: Settings): Promise<v
 }
 
 /**
- * During a promotion, pgcm disables restore_command with this prefix (see restore-command.ts). The prefix contains no
- * characters that need escaping.
+ * During a promotion, pgcm disables restore_command by prepending this prefix (see restore-command.ts). The prefix
+ * contains no characters that need escaping.
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 
@@ -76,7 +76,7 @@ function resumeCommand(line: string): string {
   return wasEmpty ? '' : line.replace(`'${PAUSED_COMMAND}`, "'");
 }
 
-/** Changes settings of a running PostgreSQL, which uses the new values a moment later. */
+/** Changes settings with ALTER SYSTEM, and requests a reload. Does not wait for the new values to take effect. */
 export async function setWhileRunning(connection: Connection, settings: Settings): Promise<void> {
   for (const [name, value] of Object.entries(settings)) {
     await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);

@@ -29,8 +29,8 @@ export class StartupLog {
   }
 
   /**
-   * Whether the port is already in use on one of the listen_addresses. PostgreSQL still starts if it can bind another
-   * address.
+   * Whether PostgreSQL logged "Address already in use" for one of its listen_addresses. PostgreSQL still starts if it
+   * can bind another address.
    */
   async lacksAddress(): Promise<boolean> {
     return IN_USE.test(await this.#text());

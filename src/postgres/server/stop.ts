@@ -39,7 +39,7 @@ export async function stop(
     sendSignal(postmaster.pid, 'SIGQUIT');
     await untilGone(postmaster, IMMEDIATE_LIMIT, signal);
   }
-  // Children of a killed postmaster can still acknowledge commits, until they notice that it is gone.
+  // Children of a killed postmaster can still acknowledge commits, until they notice that it is gone. So kill them too.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
 }
 

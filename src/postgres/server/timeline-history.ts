@@ -31,13 +31,13 @@ const FIRST = 1;
 const UNDEFINED_FUNCTION = '42883';
 const INVALID_SCHEMA = '3F000';
 
-/** An SQL function that can read only the timeline history file. docs/manual.md explains how to create it. */
+/** An SQL function that returns the timeline history file. docs/manual.md explains how to create the function. */
 const FUNCTION = 'pgcm.timeline_history()';
 
 /**
  * Reads the timeline history of a running primary over TCP. pgcm calls the SECURITY DEFINER function
- * pgcm.timeline_history(), so its role needs no general privilege to read files. If that SQL function is not available,
- * pgcm calls pg_read_file, which only some roles may use.
+ * pgcm.timeline_history(), so pgcm's database role does not need the privilege to read arbitrary files. If that SQL
+ * function is not available, pgcm calls pg_read_file, which only some roles may use.
  *
  * @throws PgcmError with the code `unavailable` (the server does not answer) or `refused` (the server is not a primary,
  * or pgcm's database role lacks the privilege to read the history)
@@ -93,8 +93,8 @@ async function historyFile(connection: Connection, timeline: number, what: strin
 }
 
 /**
- * Reads the history file in a data directory, even if the server does not run. Returns undefined if the file is
- * missing.
+ * Reads the history file of `timeline` from a data directory. The server need not be running. Returns undefined if the
+ * file is missing.
  */
 export async function readLocalHistory(
   dataDirectory: string,
@@ -120,7 +120,7 @@ export function historyName(timeline: number): string {
   return `${timeline.toString(16).toUpperCase().padStart(8, '0')}.history`;
 }
 
-/** The name of the file in pg_wal that contains this position. */
+/** The name of the WAL segment that contains the LSN `position`. */
 export function walFileName(timeline: number, position: bigint, segmentSize: bigint): string {
   const perId = 0x1_0000_0000n / segmentSize;
   const number = position / segmentSize;
@@ -132,7 +132,7 @@ export function walFileName(timeline: number, position: bigint, segmentSize: big
 /**
  * Parses NNNNNNNN.history. Each line has an ancestor timeline, the LSN where it ended, and the reason for the timeline
  * switch.
- * @throws PgcmError `invalid-answer`
+ * @throws PgcmError with the code `invalid-answer` if the file is malformed
  */
 export function parseTimelineHistory(
   text: string,

@@ -58,8 +58,8 @@ const END_WALSENDER = `
   WHERE pid = $1 AND backend_start::text = $2 AND backend_type = 'walsender'`;
 
 /**
- * The connection through which pgcm changes synchronous_standby_names, under NAMES_LOCK. Callers send one query at a
- * time.
+ * The connection through which pgcm changes synchronous_standby_names while it holds NAMES_LOCK. Callers must send only
+ * one query at a time.
  */
 export class LockedSession implements ReplicationSession {
   readonly #options: PostgresOptions;
@@ -108,7 +108,7 @@ export class LockedSession implements ReplicationSession {
       if (now > patient) await this.#endHolder(signal);
       if (now > impatient) {
         const why =
-          'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but that session does not end';
+          'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
         throw new PgcmError('conflict', `${this.#what}: ${why}`);
       }
       if ((await sleep(TRY_AGAIN, signal)) === 'aborted') throw abortError(signal, this.#what);

@@ -25,8 +25,8 @@ export interface ReplicationManagerOptions {
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
   /**
-   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. The value is cached;
-   * `now()` asks for it to be read again.
+   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. The value is cached, and
+   * `now()` triggers a refresh.
    */
   readonly role: { readonly timeline: number | undefined; now(): void };
   readonly localName: (signal: AbortSignal) => Promise<string>;
@@ -38,7 +38,7 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly log: Log;
   readonly onTurn?: () => void;
-  /** Called when the record in etcd changes and now confirms this node as the primary. */
+  /** Called when the entitlement record first confirms this node as the primary of a timeline. */
   readonly onConfirmed?: () => void;
 }
 
@@ -54,10 +54,9 @@ const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 type Own = EntitlementReading & { readonly kind: 'record' };
 
 /**
- * The entitlement record in etcd names the primary and the members that may be promoted. The replication manager runs
- * on every node, but is active only on the node of that primary. When a standby connects or disconnects, the
- * replication manager updates this record and synchronous_standby_names. If there is no record, the replication manager
- * does nothing.
+ * Updates synchronous_standby_names and the entitlement record when a standby connects or disconnects. The record is
+ * stored in etcd, and names the primary and the members that may be promoted. This service runs on every node, but is
+ * active only on the primary named in the record. If there is no record, the service does nothing.
  */
 export class ReplicationManager implements Service {
   readonly name = 'replication-manager';
@@ -82,7 +81,7 @@ export class ReplicationManager implements Service {
     return this.#known.value;
   }
 
-  /** Whether there is a record. */
+  /** Whether an entitlement record has been found in etcd. */
   get exists(): boolean {
     return this.#known.value?.kind === 'record';
   }
@@ -108,7 +107,7 @@ export class ReplicationManager implements Service {
     return claim?.member === this.#self && claim.timeline === this.#options.role.timeline;
   }
 
-  /** Whether this node manages its standbys now. */
+  /** Whether this service is active, that is, it holds the lock for changing synchronous_standby_names. */
   get manages(): boolean {
     return this.#manages;
   }

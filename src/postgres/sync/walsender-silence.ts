@@ -2,13 +2,13 @@ import type { ReplicationLook, Walsender } from '../../domain/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
 
 /**
- * A standby acknowledges WAL as soon as it has flushed the WAL. A standby that does not answer for this long is dead,
- * frozen or cut off.
+ * If a standby has WAL to acknowledge but sends no reply for this long, it is dead, frozen or cut off. A healthy
+ * standby replies after every flush.
  */
 const SILENT: Milliseconds = 2_000;
 /**
- * WAL must have gone unacknowledged for this long before the SILENT timeout applies. This avoids false alarms for an
- * idle standby, which rarely replies.
+ * WAL must have gone unacknowledged for this long before the SILENT timeout applies. An idle standby rarely replies, so
+ * it would otherwise time out as soon as the primary writes again.
  */
 const OUTSTANDING: Milliseconds = 1_500;
 

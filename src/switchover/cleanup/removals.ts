@@ -110,8 +110,8 @@ async function waitUntilRunning(
 }
 
 /**
- * Withdraws the request to move the primary that a dead `pgcm failover` may have left in the cluster manager. `mandate`
- * contains the id of that switchover. Any node that answers can remove the request.
+ * Removes a leftover request to move the primary from the cluster manager. A killed `pgcm failover` can leave such a
+ * request behind. `mandate` contains the id of its switchover. Any reachable node can remove the request.
  * @returns true if clients can be resumed, or false if the primary might still move. The result is also true if no node
  * answers and pgcm knows of no request. This lets an administrator release the clients even while `pgcm supervise` is
  * down on all nodes.

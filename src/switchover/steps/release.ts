@@ -14,7 +14,7 @@ import { all, insist, mandateOf, secondsSince } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
 import { unmigrate } from './unmigrate.js';
 
-/** How long one node may take to report whether it accepts writes. */
+/** The timeout for asking one node whether it accepts writes. */
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /** Resumes the paused clients. After a successful move, they continue at the new primary. */
@@ -94,7 +94,7 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
 }
 
 /**
- * The only node that accepts writes.
+ * Probes the nodes, and returns the one that accepts writes.
  * @throws PgcmError with the code `no-primary` or `two-primaries`. The message includes every node's answer.
  */
 async function writableNode({ facts }: SwitchoverContext, signal: AbortSignal): Promise<string> {

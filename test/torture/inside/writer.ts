@@ -95,8 +95,8 @@ export class Writer {
       ...place,
       user: 'app',
       database: 'app',
-      // If there is only one host, it is a PgBouncer. That needs a longer timeout, because PgBouncer may keep new
-      // connections waiting during a failover.
+      // A writer with only one host connects through PgBouncer. It needs a longer timeout, because PgBouncer may keep
+      // new connections waiting during a failover.
       connectionTimeoutMillis: this.target.hosts.length > 1 ? connectTimeoutMs : this.target.timeoutMs,
       query_timeout: this.target.timeoutMs,
     });
@@ -126,7 +126,7 @@ async function takesWrites(connection: Client): Promise<boolean> {
   return rows[0]?.standby === false;
 }
 
-/** Builds the INSERT. Even ids use the simple query protocol, and odd ids use the extended query protocol. */
+/** Builds the INSERT. It uses the simple query protocol if `id` is even, and the extended protocol if `id` is odd. */
 function statement(table: string, id: number, client: number): [string, unknown[]?] {
   const insert = `insert into ${table} (id, client) values`;
   const returning = 'returning server, timeline';

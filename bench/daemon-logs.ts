@@ -16,7 +16,7 @@ export interface DaemonLine extends LogLine {
 
 /**
  * How many lines to read from the end of a log. This is enough for a whole benchmark run, because the daemons do not
- * log a persistent problem on every retry.
+ * flood their logs with repeats of the same error.
  */
 const lastLines = '2000';
 const roundingMs = 1;
@@ -72,9 +72,9 @@ export function patroniRequests(log: string): readonly number[] {
 }
 
 /**
- * Returns the time at which the cluster manager was asked to move the primary. This time comes from the log of
- * `supervise`, not from the log of `pgcm failover`. `supervise` relays the request, and the benchmark should count that
- * extra hop as pgcm's overhead.
+ * Returns the time at which the cluster manager was asked to move the primary. The request goes from `pgcm failover`
+ * through `supervise` to the cluster manager. The time is taken from the log of `supervise`, so that the first hop
+ * counts as pgcm's overhead.
  */
 export function moveIssuedAt(lines: readonly DaemonLine[], target: string): number | undefined {
   return lines.find(

@@ -5,9 +5,9 @@ import type { Playground } from '../playground/client.js';
 const lastLines = '5000';
 
 /**
- * Returns the time from Pacemaker's decision to fence a host until the power switch confirmed that the host is off, in
- * ms. Returns undefined if the host was not fenced. Only the node that coordinates Pacemaker (the DC) logs the decision
- * and the confirmation. Any node can be the coordinator, so all logs are read.
+ * Returns how many milliseconds it took to fence the host `lost`: from Pacemaker's decision until the fencing device
+ * confirmed the power-off. Returns undefined if the host was not fenced. Only the node that coordinates Pacemaker (the
+ * DC) logs the decision and the confirmation. Any node can be the coordinator, so all logs are read.
  *
  * @param nodes all Postgres nodes that are powered on
  */

@@ -26,8 +26,8 @@ export interface LossReport extends Figures {
   readonly clients: number;
   readonly errors_per_client_max: number;
   /**
-   * How long fencing took. This time is included in `manager_ms`, the cluster manager's share of the outage. Runs
-   * without fencing are left out.
+   * How long fencing took. This time is included in `manager_ms`, the cluster manager's share of the outage.
+   * `fencing_ms` covers only the runs in which a host was fenced.
    */
   readonly fencing_ms?: Spread;
 }

@@ -34,7 +34,7 @@ What \`switchover\` and \`loss\` report
   stall_ms      longest time in which no client got an acknowledgement for a write
   max_wait_ms   longest time that one successful statement took
   manager_ms    the part of stall_ms that the cluster manager needs. With \`switchover\`, this part begins with the
-                request to Pacemaker or Patroni. With \`loss\`, it begins with the failure. It ends when the new primary
+                request to the cluster manager. With \`loss\`, it begins with the failure. It ends when the new primary
                 accepts writes.
   overhead_ms   stall_ms minus manager_ms
   errors        failed statements and connections
@@ -56,7 +56,7 @@ Options of \`switchover\`
   --pgbench-scale N   size of pgbench's tables, in units of 15 MB (30)
   --pgbench-rate N    transactions per second (200)
   --proxies N         repeat the measurement with N additional proxies, each with a simulated PgBouncer. In the
-                      report, growth_ms is the increase of the median overhead.
+                      report, growth_ms is how much these proxies add to the median of overhead_ms.
 
 Options of \`loss\`
   --fault FAULT       how the primary fails (power):
@@ -90,14 +90,14 @@ Options of \`idle\`
 
 Options of all benchmarks except \`peers\` and \`routes\`
   --cluster KIND      the cluster manager: pacemaker, patroni or native (pacemaker)
-  --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, which is pgcm or stock (pgcm);
+  --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql
   --name NAME         use the playground NAME, which must be up already, and do not remove it; without this option, the
                       benchmark creates a new playground
   --keep              if the benchmark succeeds, do not remove the new playground
 
 Options of all benchmarks except \`routes\`
-  --release NAME      Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
+  --release NAME      Debian release of the hosts: bookworm or trixie ($PGCM_RELEASE if set, else this machine's)
 `;
 
 /** The default values depend on the benchmark. */

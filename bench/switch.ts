@@ -34,7 +34,7 @@ export interface SwitchOptions {
   readonly format: 'json' | 'logfmt';
   /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
-  /** Starts an extra workload, which is started before the clients and stopped after them. */
+  /** Starts an extra workload. It runs from before the clients start until after they stop. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;

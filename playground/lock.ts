@@ -13,7 +13,7 @@ export interface Lock {
 /**
  * Take an exclusive lock on a file. Node cannot call flock(2), so a child process holds the lock. The child blocks on a
  * pipe from its parent, so it exits when the parent exits or is killed.
- * @param wait whether to wait if another process holds the lock. If false, the function returns undefined in that case.
+ * @param wait what to do if another process holds the lock: wait for it (true), or return undefined (false)
  */
 export async function takeLock(
   file: string,

@@ -73,7 +73,7 @@ const pollMs = 250;
 const worldDeadlineMs = 60_000;
 const heartbeatMs = 10_000;
 
-/** Starts a playground, and returns the paths of its files and sockets. */
+/** Starts a playground (a test cluster on this machine), and returns the paths of its files and sockets. */
 export async function bringUp(
   options: UpOptions,
   attach: (paths: PlaygroundPaths) => Playground,
@@ -182,7 +182,7 @@ async function waitForHosts(paths: PlaygroundPaths, signal: AbortSignal): Promis
   }
 }
 
-/** @returns undefined until the playground's daemon (world/main.ts) has opened its socket */
+/** Asks the playground's daemon (world/main.ts) for its status. Returns undefined if it is not listening yet. */
 async function askOnceThere(paths: PlaygroundPaths, signal: AbortSignal): Promise<WorldStatus | undefined> {
   try {
     return await ask(paths, { command: 'status' }, 5_000, signal);
@@ -216,7 +216,7 @@ async function waitForCluster(
       log(`waiting for ${missing}`);
       [said, saidAt] = [missing, now];
     }
-    // The check competes with the hosts for CPU. Sleep twice as long as it took, to leave most of the CPU to them.
+    // Polling takes CPU time away from the hosts, so sleep at least twice as long as the last poll took.
     await delay(Math.max(pollMs, 2 * (now - looked)), undefined, { signal });
   }
 }

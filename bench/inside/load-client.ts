@@ -4,7 +4,7 @@ import { machineClock } from '../clock.js';
 import type { Failure, LoadConfig, LoadRecord, Target } from '../records.js';
 import { firstWritable } from './multi-host.js';
 
-/** The row ids of client N start at N times this number, so that they are unique. */
+/** The size of each client's range of row ids. Separate ranges keep the ids unique. */
 const idsPerClient = 10_000_000;
 /**
  * The pause after a failed attempt to connect. A refused connection fails immediately. Without the pause, the client
@@ -74,7 +74,7 @@ export class LoadClient {
 
   async run(stop: AbortSignal): Promise<void> {
     const interval = 1_000 / this.config.rate;
-    // Distribute the clients over one interval, so that they do not all write at the same moment.
+    // Stagger the clients, so that they do not all write at the same moment.
     const clients = this.config.targets.reduce((sum, { clients }) => sum + clients, 0);
     let next = machineClock() + (interval * this.number) / clients;
     while (await pause(next - machineClock(), stop)) {
@@ -150,8 +150,8 @@ export class LoadClient {
 }
 
 /**
- * Half of the statements use the simple protocol. The other half are prepared statements of the extended protocol. They
- * have no names, because PgBouncer 1.18 does not support named prepared statements in transaction pooling.
+ * Half of the statements use the simple protocol. The other half use the extended protocol with unnamed prepared
+ * statements, because PgBouncer 1.18 does not support named ones in transaction pooling.
  */
 function statement(table: string, id: number, client: number): [string, unknown[]?] {
   const insert = `insert into ${table} (id, client) values`;

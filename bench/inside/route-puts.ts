@@ -14,8 +14,8 @@ import type { Acknowledgements } from './acknowledgements.js';
  */
 export const limitMs = 10_000;
 /**
- * The delay before the next route is published. This delay starts when all proxies have confirmed the current route, or
- * when the wait for them times out (`limitMs`).
+ * Once all proxies have confirmed a route, or `limitMs` has passed, the benchmark sleeps this long before it publishes
+ * the next route.
  */
 const restMs = 300;
 /** The benchmark ends by publishing this many routes in quick succession. */

@@ -5,7 +5,7 @@ import type { Target } from '../records.js';
 export const events = ['switchover', 'loss'] as const;
 export type PeerEvent = (typeof events)[number];
 
-/** One cluster manager in the comparison: how to start it, move its primary and repair it. */
+/** One cluster manager in the benchmark. Defines how to start a cluster, move the primary, and repair the cluster. */
 export interface Contender {
   readonly name: string;
   /** The options with which the test cluster (the playground) is started. */

@@ -66,7 +66,7 @@ export class Host {
     const names = this.config.hosts.map(({ address, name }) => `${address} ${name}\n`);
     this.replace(etc('hosts'), `127.0.0.1 localhost\n${names.join('')}`);
     this.replace(etc('hostname'), `${this.plan.name}\n`);
-    // The playground has no name server. With the resolv.conf of this machine, programs would wait for a name server
+    // The playground has no name server. With the real machine's resolv.conf, programs would wait for a name server
     // that does not answer.
     this.replace(etc('resolv.conf'), '');
     if (this.config.disks === 'losing' && this.plan.kind === 'postgres') await this.makeLosingDisks(folder);
@@ -112,7 +112,7 @@ export class Host {
     }
   }
 
-  /** Switch the host on, unless it is on already. Resolves when its start script runs. */
+  /** Switches the host on, unless it is on already. Does not wait for the host's start script to finish. */
   start(): Promise<void> {
     return this.inTurn(async () => {
       if (this.state.power === 'on') return;
@@ -130,9 +130,9 @@ export class Host {
   }
 
   /**
-   * Cut the power: kill the host's PID 1 with SIGKILL. Resolves when no process of the host is left. The network is cut
-   * first. Otherwise the kernel would close the connections of the killed processes, and other hosts would notice this.
-   * In a real power loss, the connections just go silent.
+   * Simulates a power loss by sending SIGKILL to the host's PID 1. Resolves when no process of the host is left. The
+   * network is cut first. Otherwise the kernel would close the connections of the killed processes, and other hosts
+   * would notice this. In a real power loss, the connections just go silent.
    */
   powerOff(reason: string): Promise<void> {
     return this.inTurn(async () => {
@@ -150,8 +150,7 @@ export class Host {
   }
 
   /**
-   * Switch the host off because the cluster manager has requested this. Fencing also succeeds if the host is already
-   * off.
+   * Switches the host off at the request of the cluster manager. Fencing also succeeds if the host is already off.
    */
   async fence(): Promise<void> {
     await this.powerOff('fenced');
@@ -171,7 +170,9 @@ export class Host {
     this.state = { power: 'off', reason: this.ending ?? `its PID 1 ended: ${how}`, since: new Date() };
   }
 
-  /** Make one change at a time. For example, powerOff() waits until the host has booted. */
+  /**
+   * Queues a state change, so that only one runs at a time. For example, powerOff() waits until the host has booted.
+   */
   private inTurn(change: () => Promise<void>): Promise<void> {
     const turn = this.queue.then(change);
     this.queue = turn.catch(() => undefined);

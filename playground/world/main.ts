@@ -1,4 +1,7 @@
-/** The daemon that controls all hosts of a playground. Usage: node main.js WORLD.JSON. Its output goes to world.log. */
+/**
+ * The daemon that controls all hosts of a playground (the "world"). Usage: node main.js WORLD.JSON. Its output goes to
+ * world.log.
+ */
 import { messageOf } from '../errors.js';
 import { readWorldConfig } from '../world-config.js';
 import { serveControl } from './control.js';

@@ -12,7 +12,7 @@ import { PowerSwitch } from './power.js';
 /**
  * All hosts of a playground, and what they share: the network, a simulated power switch for fencing, and the "layer" (a
  * folder with the installed Debian packages). The playground has its own Linux namespaces, and so does each host inside
- * it. This class runs in those of the playground.
+ * it. This class runs in the playground's namespaces.
  */
 export class World {
   readonly power: PowerSwitch;

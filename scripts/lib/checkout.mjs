@@ -48,8 +48,8 @@ export function hashOf(files, ...texts) {
 }
 
 /**
- * If the program runs as root, chowns this folder and its contents to the owner of the checkout. Without this, the
- * owner could not delete the files that root has created.
+ * If the program runs as root, chowns the folder `path` and its contents to the owner of the checkout. Without this,
+ * the owner could not delete the files that root has created.
  */
 export function giveToOwner(path) {
   const { uid, gid } = statSync(repository);

@@ -28,7 +28,7 @@ export function manual(version: string): string {
     '.SH FILES',
     '.TP',
     '.I /etc/pgcm/config.toml',
-    'The options of all commands on this host, unless PGCM_CONFIG_FILE names another file.',
+    'The default configuration file for all pgcm commands. Set PGCM_CONFIG_FILE to use another file.',
     '',
   ].join('\n');
 }

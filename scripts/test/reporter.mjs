@@ -1,7 +1,7 @@
-// Prints human-readable results for one test file, like node:test's `spec` reporter. After each test it also prints the
-// running counts of passed, failed and skipped tests as one line of JSON, which the test runner (test-file.mjs) reads.
-// This line begins with the byte 0x1e, which no test prints. The results and the counts both go to standard output,
-// which the test runner can read even if the test runs in a namespace or a chroot.
+// Prints human-readable results for one test file, like node:test's `spec` reporter. After each test, it also prints
+// one line of JSON for the test runner (test-file.mjs), with the counts so far. This line begins with the byte 0x1e,
+// which no test prints. The results and the counts both go to standard output, which the test runner can read even if
+// the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
 /** Node reports a test as skipped if its name does not match --test-name-pattern. Such tests are not counted. */

@@ -102,8 +102,9 @@ function testStage(kind) {
 }
 
 /**
- * Returns the path of the Node.js version that pgcm's Debian package includes. That version runs the model tests twice
- * as fast as Node.js 20. Falls back to the current Node.js if micromamba is missing or the user is not root.
+ * Returns the path of a Node.js binary with the same version as in pgcm's Debian package. That version runs the model
+ * tests twice as fast as Node.js 20. Falls back to the current Node.js if micromamba is missing or the user is not
+ * root.
  */
 async function nodeOfPackage() {
   if (process.getuid() !== 0) return process.execPath;
@@ -119,7 +120,10 @@ async function contractTests(options) {
   return withProgram('postgresql', version, () => planTestFiles('contract', options));
 }
 
-/** Runs the most version-sensitive tests: how pgcm creates, starts, repairs and promotes PostgreSQL. */
+/**
+ * Plans the tests that depend most on the PostgreSQL version. They check how pgcm creates, starts, repairs and promotes
+ * PostgreSQL.
+ */
 async function testsOnNewestPostgresql({ pattern, ...options }) {
   if (pattern !== undefined) return [];
   return withProgram('postgresql', newestPostgresql, () =>
@@ -144,9 +148,7 @@ function unitTestsOnOldestNode(options) {
 async function withProgram(name, version, plan) {
   const folder = await fromCondaForge(name, version);
   if (folder !== undefined) return plan(folder);
-  print(
-    `To install ${name} ${version} from conda-forge, the program micromamba is needed, but it is not in PATH.\n`,
-  );
+  print(`Cannot install ${name} ${version} from conda-forge, because micromamba is not in PATH.\n`);
   const skipped = [`the tests with ${name} ${version}`];
   return [{ share: 0, run: () => Promise.resolve([{ passed: 0, failed: [], skipped }]) }];
 }
@@ -273,7 +275,7 @@ export function notTested({ lines }) {
   return 1;
 }
 
-/** Installs the Debian packages of the playground's hosts. If this fails, no other test is started. */
+/** Installs the Debian packages of the playground's hosts. If this fails, no more tests are started. */
 function installPackages(signal, stop) {
   const install = async () => {
     const isReady = await check('packages', [compiled('playground/main'), 'layer', 'ensure'], signal);

@@ -18,8 +18,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
       try {
         return await call(api);
       } catch (error) {
-        // After a timeout, the caller has no time left. So this call is not retried, but the next call goes to another
-        // supervise process.
+        // Send the next call to another supervise process. Retry the current call only after 'unavailable', because
+        // after 'timed-out' the caller has no time left.
         if (hasCode(error, 'unavailable', 'timed-out')) apis = [...apis.filter((one) => one !== api), api];
         if (signal.aborted || !hasCode(error, 'unavailable')) throw error;
         first ??= error;

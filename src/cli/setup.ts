@@ -22,8 +22,8 @@ export function requireRoot(command: string): void {
 }
 
 /**
- * @param towards the address of another host. If member-address is not set, the address of this host is the source
- * address of a connection to that other host.
+ * @param towards the address of another host. If the option member-address is not set, pgcm uses the local IP address
+ * from which it would connect to that host.
  */
 export async function thisHost(
   config: Pick<Config, 'member-name' | 'member-address'>,

@@ -127,7 +127,7 @@ function uses(command: CommandName | undefined, name: OptionName): boolean {
 }
 
 /**
- * Reports an error if one source, such as the flags, sets both a password and its password file.
+ * Reports an error if a password and its password file are both set in the same place, for example both as flags.
  */
 function bothGiven(
   values: Readonly<Record<string, unknown>>,

@@ -45,12 +45,12 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   check: field(
     command('needed'),
     'A command that validates the new file before pgcm installs it. Write the command as ["program", "argument"]. {file} stands for the path of the new file. Exit ' +
-      'status 0 means that the file is valid. Otherwise pgcm keeps the old file. pgcm runs the program without a shell.',
+      'status 0 means that the file is valid. Otherwise pgcm keeps the old file. pgcm runs the command without a shell.',
     { value: [] },
   ),
   reload: field(
     command('optional'),
-    'A command that reloads the program that uses the file, such as HAProxy. Write it as ["program", "argument"]. The command ' +
+    'A command that tells the program (for example HAProxy) to reload the file. Write the command as ["program", "argument"]. The command ' +
       'must exit when it is done. pgcm retries it until it succeeds.',
     { value: [] },
   ),

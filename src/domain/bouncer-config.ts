@@ -27,9 +27,9 @@ export interface BouncerConfig {
   readonly name: string;
 
   /**
-   * The databases that a switchover must pause, because they point to the primary. This includes a read-only database
-   * that points to the primary, for example while no standby is healthy. The value is `all` if the entry `*` points to
-   * the primary, or if pgcm does not know the entries of the file.
+   * The databases that a switchover must pause, because they point to the primary. A database that normally points to
+   * the standbys is included while it points to the primary, for example because no standby is healthy. The value is
+   * `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
    */
   readonly follows: PauseScope;
 

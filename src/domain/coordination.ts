@@ -58,7 +58,7 @@ export interface Coordination {
   readonly members: readonly ListedMember[];
   readonly reports: readonly MemberReport[];
   readonly moves: readonly MoveRequest[];
-  /** Whether an administrator has stopped all automatic actions of pgcm. */
+  /** Whether maintenance mode is on: an administrator has suspended all automatic actions. */
   readonly maintenance: boolean;
 }
 
@@ -70,7 +70,10 @@ export interface CoordinationStore {
   /** Calls `onCoordination` with the current state, immediately and after every change, like RouteStore.follow. */
   follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void>;
 
-  /** Adds a member to the list, or updates its entry. @throws PgcmError `conflict` if another host has this name */
+  /**
+   * Adds a member to the list, or updates its entry. @throws PgcmError `conflict` if another host already uses this
+   * member name
+   */
   list(member: ListedMember, signal: AbortSignal): Promise<void>;
 
   /** Removes a member from the list. @returns whether the member was on the list */

@@ -3,7 +3,10 @@ import { PgcmError } from './errors.js';
 import type { ReplicaHealth } from './replica-health.js';
 import type { PublishedMember, PublishedTopology } from './switchover.js';
 
-/** A cluster member, as shown to configuration templates. Its name and address are safe in any configuration file. */
+/**
+ * A cluster member, as shown to configuration templates. Its name and address can be written to any configuration file
+ * without escaping.
+ */
 export interface ViewedMember {
   readonly name: string;
   readonly address: Address;
@@ -21,7 +24,10 @@ export interface RouteView {
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
   readonly standbys: readonly ViewedMember[];
-  /** The members to which read-only clients may be sent. Never empty with `replica-fallback = "primary"`. */
+  /**
+   * The members to which read-only clients may be sent. If no standby is healthy and the option replica-fallback is
+   * "primary", this list contains the primary.
+   */
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except those in `refused`. */
   readonly members: readonly ViewedMember[];
@@ -86,7 +92,7 @@ export function routeView(
   };
 }
 
-/** @throws PgcmError `bad-address` if the name or the address is not safe in a configuration file */
+/** @throws PgcmError with the code `bad-address` if the name or address is not safe to write to a configuration file */
 function viewed(member: PublishedMember, host: Address, health: ReplicaHealth): ViewedMember {
   const { name, syncState, lag } = member;
   if (!NAME.test(name)) {

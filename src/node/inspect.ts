@@ -28,8 +28,8 @@ export type NodePostgres = Omit<Postgres, 'replication' | 'dataDirectory'>;
 type AskedParts = Omit<NodeParts, 'postgres'> & Partial<Pick<NodeParts, 'postgres'>>;
 
 /**
- * How long a health check and an inspection wait for each part. After this time, the part is reported as a problem,
- * even if the caller would wait longer.
+ * How long `checkHealth` and `inspectNode` wait for each part. After this time, the part is reported as a problem, even
+ * if the caller would wait longer.
  */
 const HEALTH_TIMEOUT: Milliseconds = 10_000;
 const INSPECTION_TIMEOUT: Milliseconds = 30_000;

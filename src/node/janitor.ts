@@ -31,9 +31,9 @@ const INTERVAL: Milliseconds = 15_000;
 const TIMEOUT: Milliseconds = 30_000;
 
 /**
- * A switchover asks the cluster manager to move the primary. If the switchover dies, this class withdraws the request.
- * A running switchover holds the failover lock in etcd, so a switchover without this lock counts as dead. This class
- * runs in every `pgcm supervise`, so one working node is enough.
+ * Cleans up after a switchover that died: withdraws its request to the cluster manager to move the primary. A running
+ * switchover holds the failover lock in etcd, so a switchover without this lock counts as dead. This class runs in
+ * every `pgcm supervise`, so any surviving node can do the cleanup.
  */
 export class Janitor implements Service {
   readonly name = 'janitor';

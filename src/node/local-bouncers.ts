@@ -24,8 +24,8 @@ export interface LocalBouncersOptions {
 const PROXY_TIMEOUT: Milliseconds = 2_000;
 
 /**
- * The PgBouncers on this node. If a `pgcm proxy` runs on this node, the proxy pauses and resumes them. Otherwise
- * supervise does this.
+ * The PgBouncers on this node. If a `pgcm proxy` runs on this node, the proxy pauses and resumes them. Otherwise `pgcm
+ * supervise` does.
  */
 export class LocalBouncers {
   readonly #options: LocalBouncersOptions;
@@ -55,8 +55,8 @@ export class LocalBouncers {
   /** @throws PgcmError with the code `refused` if the PgBouncers do not point to `target` within `timeout` */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
-    // If supervise paused the clients before the proxy was started, supervise has to end this pause itself. Otherwise
-    // `keeper` would still enforce its pause, and would send PAUSE again.
+    // `keeper` may have paused the clients before the proxy started. End that pause first, or `keeper` would send PAUSE
+    // again.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
     const done = await asked(() => proxy.resume(target, timeout, undefined, signal));
     // Resume even if `keeper.paused` is false: supervise forgets a pause when it is restarted.
@@ -75,8 +75,8 @@ export class LocalBouncers {
 
 /**
  * Sends a request to the proxy. Throws if the proxy hangs or refuses: supervise must not bypass it in these cases.
- * @returns false if no proxy is listening or the proxy cannot reach PgBouncer (both show up as the error code
- * `unavailable`). supervise then tries to reach PgBouncer itself. If this fails too, supervise reports the error.
+ * @returns false if no proxy is listening or the proxy cannot reach PgBouncer (`unavailable`), or if the proxy does not
+ * know the request (`unsupported`). The caller can then talk to PgBouncer directly.
  */
 async function asked(ask: () => Promise<void>): Promise<boolean> {
   try {

@@ -36,8 +36,8 @@ export class MandateGate {
   }
 
   /**
-   * Like `pass`, but for a request that needs preparation. You can prepare while `open` reads the lock. Afterwards,
-   * call `stillGood` on the result.
+   * Like `pass`, but lets you do other work while the lock is being read. Call `stillGood` on the result right before
+   * you carry out the request.
    * @throws PgcmError like `Granted.stillGood`
    */
   async open(whom: OnBehalfOf, signal: AbortSignal): Promise<Granted> {

@@ -30,8 +30,8 @@ export interface NodeKnowledge {
  * to send it to an old primary.
  *
  * The two-second limit does not apply to the route (the address of the primary in etcd). The last known route is used
- * even if etcd has not answered for a long time. So an outage of etcd does not stop the clients. This is safe: no other
- * node can be primary while the cluster manager on this node has quorum and reports this node as the primary.
+ * even if etcd has not answered for a long time. So the health checks still pass during an etcd outage. This is safe:
+ * no other node can be primary while the cluster manager on this node has quorum and reports this node as the primary.
  */
 export class NodeAnswers {
   readonly #known: NodeKnowledge;
@@ -123,8 +123,8 @@ export class NodeAnswers {
   }
 
   /**
-   * Why this node is not the primary, according to the cluster manager. Returns undefined if the cluster manager shows
-   * no other primary. Also returns undefined if the entitlement record confirms this node's promotion.
+   * Returns an error message if the cluster manager reports another node as primary. This check is skipped if the
+   * entitlement record confirms that this node was promoted.
    */
   #notChosen(): string | undefined {
     if (this.#known.publisher.isConfirmed) return undefined;

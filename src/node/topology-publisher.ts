@@ -32,8 +32,8 @@ export interface TopologyPublisherOptions {
 }
 
 /**
- * A new primary may publish its address while the cluster manager still shows no primary. So the other nodes wait this
- * long before they mark a newly published primary as lost.
+ * How long the other nodes wait for the cluster manager to report a newly published primary before they mark it as
+ * lost. A new primary can publish its address before the cluster manager reports the promotion.
  */
 const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 
@@ -67,7 +67,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   #writtenAt: Milliseconds = 0;
   /** When this process first saw that the member states in etcd were stale. Used only in remote mode. */
   #membersDifferSince: Milliseconds | undefined;
-  /** When this process last corrected those states. */
+  /** When this process last tried to correct the member states in etcd. */
   #membersWrittenAt: Milliseconds = -Infinity;
 
   constructor(options: TopologyPublisherOptions) {
@@ -169,10 +169,9 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * Whether it is time to publish a member's new state. Each `pgcm supervise` notices the change at a slightly
-   * different time. If a `pgcm supervise` is cut off from a member, it may disagree with the others for a long time. So
-   * a changed state is published only after it has lasted for SETTLED_AFTER, and at most once per LAG_INTERVAL.
-   * Otherwise the processes would keep overwriting each other's views.
+   * Debounces changes of member states in remote mode. Returns true once a change has lasted for SETTLED_AFTER, and at
+   * most once per LAG_INTERVAL. Otherwise the `pgcm supervise` processes would keep overwriting each other's views:
+   * they notice a change at different times, and a process that cannot reach a member can disagree for a long time.
    */
   #isSettled(): boolean {
     const now = monotonic();
@@ -224,7 +223,8 @@ export class TopologyPublisher implements Service, RouteWriter {
     const { local, cluster } = this.#options;
     const systemIdentifier =
       topology.data?.systemIdentifier ?? local.systemIdentifier ?? this.#published?.systemIdentifier;
-    // If `wanted.early` is set, `topology` may predate the promotion, so its timeline may be stale.
+    // `wanted.early` means that the cluster manager might not know of the promotion yet, so `topology` can still have
+    // the old timeline.
     const isEarly = wanted.kind === 'primary' && wanted.early;
     const seen = isEarly ? undefined : topology.data?.timeline;
     const timeline = seen ?? (await this.#timeline(wanted, signal));

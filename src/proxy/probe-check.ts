@@ -5,13 +5,13 @@ import type { ProbeFinding } from '../domain/route-probe.js';
 import { LogOnce } from '../util/log-once.js';
 
 const NEVER_ANSWERED =
-  'no PostgreSQL has answered the probe since pgcm proxy was started. Until a probe gets an answer, clients get errors ' +
-  'instead of waiting when the primary is lost. Check probe-port and probe-user. Also check that no firewall blocks ' +
+  'no PostgreSQL has answered the probe since pgcm proxy was started. Until a probe gets an answer, a loss of the primary ' +
+  'would make clients fail instead of wait. Check probe-port and probe-user. Also check that no firewall blocks ' +
   'probe-port between this host and the Postgres nodes';
 
 const NOT_TOLD =
-  'PostgreSQL answers, but the probe cannot find out whether PostgreSQL accepts writes. So clients get errors instead of ' +
-  'waiting if PostgreSQL becomes read-only. Check probe-user, probe-database, probe-password, pg_hba.conf, and the ' +
+  'PostgreSQL answers, but the probe cannot find out whether PostgreSQL accepts writes. If PostgreSQL becomes read-only, ' +
+  'clients will get errors instead of waiting. Check probe-user, probe-database, probe-password, pg_hba.conf, and the ' +
   'settings of the role named in probe-user';
 
 /**

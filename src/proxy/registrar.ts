@@ -24,7 +24,7 @@ export interface RegistrarOptions {
   readonly hold: Latest<HoldState>;
   readonly bouncers: readonly Bouncer[];
   readonly follows: () => PauseScope;
-  /** The time limit for one inspection of a PgBouncer (pgbouncer-timeout). */
+  /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
   readonly lookInterval?: Milliseconds;
@@ -33,7 +33,7 @@ export interface RegistrarOptions {
 }
 
 const BATCH_DELAY: Milliseconds = 100;
-/** The maximum delay before a non-urgent change is published while this process is busy. */
+/** A non-urgent change is published once this process is idle, or after this delay at the latest. */
 const LONGEST_DELAY: Milliseconds = 500;
 
 const LOOK_INTERVAL: Milliseconds = 10_000;
@@ -71,7 +71,7 @@ export class Registrar implements Service {
   async #inspectForever(signal: AbortSignal): Promise<void> {
     const { bouncers, follows, timeout, pauses, routes, lookInterval = LOOK_INTERVAL } = this.#options;
     while (!signal.aborted) {
-      // Skip the inspection during a pause, because it could delay the RESUME. PauseManager polls the PgBouncers in the
+      // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the
       // meantime.
       if (pauses.status.value.reasons.length === 0) {
         this.#inspections.set(
@@ -136,7 +136,7 @@ export class Registrar implements Service {
       pause: requests.pause.value,
       hold: heldBy(hold.value),
       clientsWaiting: isPaused ? status.clientsWaiting : waiting,
-      // The longest wait is known only at the end of the pause.
+      // The longest client wait is not known until the pause ends, so keep the previous value until then.
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
       bouncers: inspections.map(({ inspection }) => inspection),
       error: troubleOf(routes.states.value),

@@ -6,7 +6,7 @@ import { places } from './places.js';
 import { sql } from './postgres.js';
 import type { System } from './system.js';
 
-/** An existing database that `pgcm init` takes over. */
+/** An existing PostgreSQL instance that `pgcm init` takes over. */
 export interface Existing {
   /** The major version of PostgreSQL. */
   readonly postgres: string;
@@ -41,8 +41,8 @@ export async function findExisting(system: System, dataDirectory: string): Promi
 }
 
 /**
- * Checks listen_addresses and the server certificate. pgcm does not fix these itself, because that would need a restart
- * or break clients.
+ * Checks that PostgreSQL listens on all addresses and has no custom certificate. pgcm fixes neither itself: changing
+ * listen_addresses needs a restart, and replacing a custom certificate could break clients.
  * @throws PgcmError `refused`, with a message that says what to do
  */
 export async function checkExisting(system: System, { place: { port } }: Existing): Promise<void> {
@@ -50,8 +50,8 @@ export async function checkExisting(system: System, { place: { port } }: Existin
   if (!(await show('listen_addresses')).split(/, */).some((one) => one === '*' || one === '0.0.0.0')) {
     throw new PgcmError(
       'refused',
-      'PostgreSQL on this host accepts no connections from other hosts, so standbys cannot copy its data. ' +
-        'To allow these connections and restart PostgreSQL, run: ' +
+      'PostgreSQL on this host does not listen on all addresses, so standbys might be unable to connect. ' +
+        'To change this and restart PostgreSQL, run: ' +
         `runuser -u postgres -- psql -p ${port} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
     );
   }
@@ -74,7 +74,10 @@ export async function openExisting(system: System, { place: { port } }: Existing
   await sql(system, port, 'SELECT pg_reload_conf()');
 }
 
-/** Adds text to a configuration file, unless the file contains the text already. The file keeps its owner and mode. */
+/**
+ * Prepends `first` and appends `last` to a configuration file, unless the file already contains `last`. The file keeps
+ * its owner and mode.
+ */
 async function append(system: System, path: string, first: string, last: string): Promise<void> {
   // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. That would
   // trick root into reading or overwriting any file. So access the file as postgres.

@@ -6,7 +6,9 @@ import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { fingerprintOf } from './certificates.js';
 
-/** A token lets a host join the cluster (`pgcm join --token`). These are the lengths of its three parts in bytes. */
+/**
+ * A token lets a host join the cluster (`pgcm join --token`). It has three parts, with the following lengths in bytes.
+ */
 const ID = 8;
 const SECRET = 16;
 const FINGERPRINT = 16;
@@ -47,7 +49,7 @@ const stored = z.object({
 
 type Stored = z.infer<typeof stored>;
 
-/** @throws PgcmError `usage` if this is not a token */
+/** @throws PgcmError with the code `usage` if `text` is not a token */
 export function parseToken(text: string): Token {
   const bytes = Buffer.from(text, 'base64url');
   if (!/^[\w-]+$/.test(text) || bytes.length !== ID + SECRET + FINGERPRINT) {
@@ -95,8 +97,8 @@ export class Tokens {
   }
 
   /**
-   * Validates the token, and records that this host has used it.
-   * @throws PgcmError `forbidden` if the token is rejected
+   * Validates the token, and records that the joining host has used it.
+   * @throws PgcmError with the code `forbidden` if the token is rejected
    */
   use(token: Pick<Token, 'id' | 'secret'>, host: Applicant, now: number): Promise<void> {
     const admitted = this.#last.then(() => this.#use(token, host, now));

@@ -27,8 +27,8 @@ export async function untilProxiesPaused(
   const missing = ({ proxies }: ProxyListing): readonly string[] => {
     const counted = proxies.filter(({ id }) => !exempt.has(id));
     for (const { id } of counted) expected.add(id);
-    // Record which proxies `untilProxiesRun` must wait for later. Include those that have not reported a pause yet,
-    // because a proxy pauses before its report arrives.
+    // Record which proxies `untilProxiesRun` must wait for later. Include those that have not reported a pause yet:
+    // they may have paused already, with the report still on its way.
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
     for (const { id } of counted.filter((proxy) => isPaused(proxy, context))) paused.add(id);
@@ -63,8 +63,8 @@ function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean
 
 /**
  * Waits until every proxy that may have paused reports that it has resumed its clients.
- * @param revision the etcd revision at which the primary's address was written. If it is given, each proxy must also
- * have applied this revision or a newer one.
+ * @param revision the etcd revision at which the primary's address was written. If set, also waits until each proxy has
+ * applied this revision or a newer one.
  * @throws PgcmError `timed-out` with the ids of the proxies that did not report in time
  */
 export async function untilProxiesRun(
@@ -75,8 +75,7 @@ export async function untilProxiesRun(
   const { exempt } = planOf(context);
   const expected = new Set(context.pausing?.proxies);
   const missing = ({ proxies }: ProxyListing): readonly string[] => {
-    // A proxy that registered only after the pause began may also have paused its clients. So pgcm waits for such a
-    // proxy, too.
+    // Also wait for proxies that registered during the pause and have paused their clients.
     const joined = proxies.filter((proxy) => isPaused(proxy, context) && !exempt.has(proxy.id));
     for (const { id } of joined) expected.add(id);
     const states = new Map(proxies.map((proxy) => [proxy.id, proxy]));

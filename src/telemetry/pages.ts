@@ -13,7 +13,7 @@ export function healthPage(check: () => HealthAnswer): Page {
 
 /**
  * Like `healthPage`, but the request can set the maximum replication lag, in bytes of WAL: `?lag=1048576` or
- * `?lag=16MB`. The default is `usual`.
+ * `?lag=16MB`. If the request has no `lag`, the argument `usual` is the maximum.
  */
 export function lagPage(usual: number, check: (mostLag: number) => HealthAnswer): Page {
   return (query) => {

@@ -17,7 +17,7 @@ export interface Translation {
    * the whole line, whereas Go keeps the line break.
    */
   readonly hasGoComment: boolean;
-  /** The first text in double braces that cannot be translated. */
+  /** The first `{{...}}` expression that cannot be translated. */
   readonly goOnly: GoOnly | undefined;
 }
 

@@ -30,7 +30,7 @@ export class ConnectionLimit {
     socket.once('close', () => this.#forget(socket));
   }
 
-  /** Called for each request. @returns a function to call once the response has been sent */
+  /** Marks the connection as busy with a request. @returns a function to call once the response has been sent */
   begin(socket: Socket): () => void {
     this.#idle.delete(socket);
     this.#busy.set(socket, (this.#busy.get(socket) ?? 0) + 1);

@@ -21,8 +21,9 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
 }
 
 /**
- * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. At that
- * moment, this function throws, even if `work` ignores its signal. So a frozen server cannot block the caller.
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. In both
+ * cases, this function throws immediately, even if `work` ignores its signal. So a frozen server cannot block the
+ * caller.
  *
  * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
  * are rethrown.

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from './clock.js';
 
-/** If an iteration of the event loop takes longer than this, the process has other work. */
+/** The process counts as busy if one iteration of the event loop takes at least this long. */
 const BUSY: Milliseconds = 5;
 
 /** Waits up to `ms` milliseconds for this process to become idle. Call this before work that is not urgent. */

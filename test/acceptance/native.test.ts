@@ -63,7 +63,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     assert.equal(await cluster.primary(), primary);
   });
 
-  it('after pgcm create, pg_ctlcluster refuses to restart the database that pgcm runs', async () => {
+  it('pg_ctlcluster refuses to restart a PostgreSQL server that `pgcm create` has set up', async () => {
     const before = await postmaster('pg01');
     const { version } = cluster.playground.postgres;
     const { status, stderr } = await cluster.run('pg01', 'pg_ctlcluster', version, 'main', 'restart');

@@ -11,8 +11,8 @@ import { Cluster } from './cluster.js';
 
 export const onlyInFullRun = '`npm test` already tests a switchover and the loss of a primary with Pacemaker';
 
-// This file covers the failures that need Pacemaker. For native clusters, see dependencies.test.ts and
-// faults-subset.test.ts.
+// This file contains the fault injection tests that need a Pacemaker cluster. For native clusters, see
+// dependencies.test.ts and faults-subset.test.ts.
 
 describe('failures in a cluster with Pacemaker', () => {
   let arena: Arena;
@@ -30,7 +30,7 @@ describe('failures in a cluster with Pacemaker', () => {
     });
   }
 
-  it('losing the etcd quorum during the move causes neither a split brain nor a pause beyond pause-expiry', async () => {
+  it('if etcd loses quorum during a switchover, the client pause still expires and there is no split brain', async () => {
     await cluster.heal();
     const roles = await arena.roles();
     await underLoad(arena, async (load) => {
@@ -76,7 +76,7 @@ describe('failures in a cluster with Pacemaker', () => {
     return (await cluster.output('pg01', 'crm_mon', '--output-as=xml')).includes('<failure ');
   }
 
-  /** Whether the database `app` is paused. The second-last column of SHOW DATABASES has the answer. */
+  /** Whether PgBouncer has paused the database `app`. `paused` is the second-to-last column of SHOW DATABASES. */
   async function isPaused(bouncer: string): Promise<boolean> {
     const console = ['-h', '/var/run/postgresql', '-p', '6432', '-U', 'pgbouncer', 'pgbouncer'];
     const rows = await cluster.output(bouncer, 'psql', '-XAtc', 'SHOW DATABASES', ...console);
@@ -90,7 +90,10 @@ describe('failures in a cluster with Pacemaker', () => {
     return lines.some((line) => pattern.test(JSON.stringify(line)));
   };
 
-  /** Replaces a program on a host with a shell script. @returns a function that restores the program */
+  /**
+   * Replaces a program on a host with a shell script, or removes the program if `script` is empty. Returns a function
+   * that restores the program.
+   */
   async function replace(host: string, program: string, script: string): Promise<() => Promise<void>> {
     const path = await cluster.output(host, 'sh', '-c', `command -v ${program}`);
     await cluster.output(host, 'mv', path, `${path}.real`);

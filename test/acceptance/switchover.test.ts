@@ -109,7 +109,7 @@ describe('pgcm failover on a real cluster', () => {
         });
       }));
 
-    it('learns that a node is unhealthy, and which part of the node has the problem', async () => {
+    it('learns that a node is unhealthy, and that its PgBouncer is the cause', async () => {
       await cluster.service('pg03', 'stop', 'pgbouncer');
       const health = await call('pg03', 'health_check');
       await cluster.service('pg03', 'start', 'pgbouncer');
@@ -160,7 +160,7 @@ describe('pgcm failover on a real cluster', () => {
     });
     after(() => session.close());
 
-    it('gives up after pause-timeout, so that clients continue and the transaction can commit', async () => {
+    it('the switchover gives up after pause-timeout: clients continue, and the transaction can still commit', async () => {
       const old = await cluster.primary();
       const run = await failover('--force', '--pause-timeout', '1s');
       await run.reached('step.start', 'pause');

@@ -53,7 +53,7 @@ describe('how Pacemaker replaces a primary', () => {
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');
     await pg02.becomes(OCF.notRunning);
-    // Pacemaker would now promote pg01. This test simulates a slow Pacemaker, so pg02 restarts first.
+    // Pacemaker would now promote pg01. To simulate a slow Pacemaker, the test lets pg02 restart first.
     await pg02.ok('demote');
     await pg02.sends('score', '80');
     assert.equal(pg01.sent('score'), '90');

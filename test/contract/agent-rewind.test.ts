@@ -25,7 +25,7 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
   });
   after(() => cluster?.remove());
 
-  /** Makes pg02 the primary. Afterwards, pg01 is stopped and has WAL that pg02 never received. */
+  /** Makes pg02 the primary. Afterwards, PostgreSQL on pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
     // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise it would take pg02 off the list of members that
     // may be promoted.

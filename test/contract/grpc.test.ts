@@ -22,9 +22,9 @@ describe('the failover API', () => {
   });
   after(() => served.stop());
 
-  // A mandate is the request field that identifies the calling switchover: its id, and the etcd revision of its lock.
-  // An inspection is the response to `inspect()`: the state of the cluster manager, PostgreSQL and PgBouncer on one
-  // node.
+  // A mandate is the request field that identifies the calling switchover. It holds the switchover's id, and the etcd
+  // revision of the switchover's lock. An inspection is the response to `inspect()`: the state of the cluster manager,
+  // PostgreSQL and PgBouncer on one node.
   it('transmits the arguments and the mandate of each call, with durations exact to the millisecond', async () => {
     const api = nodeApi(served.endpoint);
     try {
@@ -152,7 +152,7 @@ describe('the failover API', () => {
     }
   });
 
-  it('transmits whether the old primary may rejoin', async () => {
+  it('transmits the flag `noRejoin` of a mandate', async () => {
     const api = nodeApi(served.endpoint);
     try {
       for (const one of [mandate, { ...mandate, noRejoin: true } as const]) {

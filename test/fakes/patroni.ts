@@ -28,8 +28,8 @@ type Reply = readonly [status: number, body: string];
 export class FakePatroni {
   readonly members: readonly FakeMember[];
   /**
-   * Every request that can change something, with the member that received it. The list omits GET requests, requests
-   * with the body `{}`, and switchovers whose scheduled time had already passed.
+   * A log of the write requests, each with the member that received it. The list omits GET requests, requests with the
+   * body `{}`, and switchovers whose scheduled time had already passed.
    */
   readonly changes: { readonly member: string; readonly method: string; readonly body: unknown }[] = [];
   /** The number of GET requests for each member and path. An example of a key is `pg01 /primary`. */
@@ -43,7 +43,7 @@ export class FakePatroni {
   isConnected = true;
   /**
    * Tests set this function to override the answer to a request. If it returns undefined, the fake gives its usual
-   * answer.
+   * answer. With 'never', it does not answer. With 'half', it disconnects in the middle of the body.
    */
   answer: (
     member: string,

@@ -4,7 +4,8 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  * The allowed exit statuses of `pgcm failover` when a process dies or freezes during a step of the switchover. The
  * statuses are derived from the design, not from test runs. If the table allows several statuses (`0|4`), the result
  * depends on timing: whether a killed daemon is back before it is needed, or how long etcd needs to elect a leader.
- * Other checks verify that the exit status describes the real state of the cluster.
+ * `holdPointOf` in cases.ts defines at which moment of a step the signal is sent. The tests also verify that the exit
+ * status matches the real state of the cluster.
  *
  *     0  done                                        4  rolled back: the primary was not moved, no client saw an error
  *     3  refused by the checks, nothing has changed  5  failed after the primary had started to move
@@ -17,9 +18,10 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *                    to `pause`, it rolls back. In `pause`, the clean-up may be incomplete, because the lock is gone.
  *                    From `migrate` to `rejoin`, it must not exit with status 0. In `unlock`, the switchover is
  *                    already complete, so status 0 is allowed.
- *   supervise-*      If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
+ *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
+ *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
  *                    `check` refuses the switchover if a node does not answer. `checkpoint` and `rejoin` need this
- *                    daemon on the old primary. On the target, it is needed to verify that PostgreSQL accepts writes.
+ *                    daemon on the old primary. The daemon on the target verifies that PostgreSQL accepts writes.
  *   proxy-app        If killed, it is back after 2 s and handles the pause request. If frozen, it confirms nothing
  *                    until its watchdog restarts it. By then, pause-timeout or resume-timeout has expired.
  *   bouncer-app      If killed, PgBouncer comes back unpaused, and its proxy pauses it again. If frozen, it answers
@@ -68,13 +70,13 @@ const table: Readonly<Record<Victim, Readonly<Record<FaultSignal, string>>>> = {
 
 export interface Expectation {
   readonly statuses: readonly ExpectedStatus[];
-  /** The PgBouncer whose clients may see errors, because this PgBouncer was killed or frozen. */
+  /** The host whose PgBouncer was killed or frozen, if any. The clients of that PgBouncer are allowed to see errors. */
   readonly errorsAt: string | undefined;
 }
 
 /**
- * @param pgcmRunsPostgres true for a native cluster. There, clients can resume even before the step `release`, so the
- * switchover can succeed although a daemon freezes during `release`.
+ * @param pgcmRunsPostgres true for a native cluster. Normally, the step `release` resumes the clients, but in a native
+ * cluster they can resume earlier. So status 0 is allowed even if a daemon freezes during `release`.
  */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);

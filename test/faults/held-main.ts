@@ -4,7 +4,7 @@
  * Environment variables:
  *   TEST_HOLD_AT    where to block, as STEP:POINT, for example migrate:begin (see hold.ts)
  *   TEST_HOLD_FILE  the step continues when this file is deleted
- * When the step begins to wait, the program prints a JSON line with the event `test.held` on stderr.
+ * When the step blocks, the program prints a JSON line with the event `test.held` on stderr.
  */
 import type { Output } from '../../src/cli/context.js';
 import { runFailover } from '../../src/cli/failover.js';

@@ -51,7 +51,10 @@ function heldStep(step: Step<SwitchoverContext>, hold: Hold): Step<SwitchoverCon
   };
 }
 
-/** Delays the first answer to `migrate`, so that `pgcm failover` does not know yet that its request was accepted. */
+/**
+ * Delays the first response to the gRPC call `migrate`, so that `pgcm failover` does not know yet that its request was
+ * accepted.
+ */
 function holdAnswers(context: SwitchoverContext, hold: Hold): void {
   let first = true;
   for (const api of context.apis) {

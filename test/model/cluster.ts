@@ -30,8 +30,9 @@ function clusterSteps(world: World, state: State): readonly ModelStep[] {
 }
 
 /**
- * The liveness check: the cluster must always be able to recover and accept commits again. Each scenario limits the
- * number of timelines, but a recovery may need further promotions. So this check allows two extra timelines.
+ * The liveness check: from every state that satisfies shouldRecover(), the cluster must be able to recover and
+ * acknowledge commits again. Each scenario limits the number of timelines, but a recovery may need further promotions.
+ * So this check allows two extra timelines.
  */
 export function clusterLiveness(world: World): Liveness<State> {
   const timelines = world.bounds.timelines + 2;

@@ -16,7 +16,7 @@ const orders = [
   [2, 1, 0],
 ];
 
-/** Returns a sample of the model's states, collected on pseudo-random walks from a healthy cluster. */
+/** Samples states of the failover model by taking pseudo-random steps, starting from a healthy cluster. */
 function someStates(world: World, count: number): readonly State[] {
   const { steps } = clusterModel(world, []);
   const states: State[] = [];

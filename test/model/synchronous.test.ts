@@ -13,7 +13,7 @@ function walsender(standby: number, names: number, flushed: number): Walsender {
   return { standby, names, flushed, diverged: false };
 }
 
-test('commits are released up to the position that all named standbys have flushed', () => {
+test('waiting commits are released up to the WAL position that all synchronous standbys have flushed', () => {
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 5), walsender(c, B | C, 3)]), 3);
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 5)]), none);
   assert.equal(releasedUpTo(rules, [walsender(b, B, 5), walsender(c, B, 3)]), 5);
@@ -28,7 +28,7 @@ test('a standby with two walsenders counts twice', () => {
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 4), walsender(b, B | C, 5)]), 4);
 });
 
-test('a walsender that still uses FIRST 2 (B, C) also counts standby D, once the walsender of D has loaded a setting that names D', () => {
+test('during a reload, the newly listed standby D counts towards the old setting FIRST 2 (B, C)', () => {
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
   assert.equal(releasedUpTo(rules, [older, newcomer]), 4);

@@ -13,7 +13,7 @@ export interface Edit {
   readonly replace: string;
 }
 
-/** A bug that the torture test must find. It is added to a temporary copy of pgcm. */
+/** A bug that the torture test must find. The bug is added to a temporary copy of pgcm. */
 export interface Plant {
   readonly name: string;
   /** Describes the bug. */
@@ -90,7 +90,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'degraded-before-record',
-    says: 'when a standby is lost, commits stop waiting for it before it is removed from the entitlement record',
+    says: 'commits stop waiting for a lost standby while the entitlement record still lists that standby',
     clusters,
     edits: [
       {

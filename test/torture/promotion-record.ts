@@ -10,7 +10,7 @@ const recordKey = '/pgcm/entitlement';
 const etcdctl = ['env', 'ETCDCTL_API=3', 'etcdctl'] as const;
 const endpoints = '--endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379';
 
-/** The first standby that the record names as entitled, or a random standby if the record names none. */
+/** Returns an entitled standby, or a random standby if none is entitled. */
 export async function entitledStandby(
   site: Site,
   primary: string | undefined,

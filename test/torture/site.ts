@@ -25,7 +25,7 @@ export class Site {
   constructor(
     readonly cluster: Cluster,
     readonly writers: Writers,
-    /** Logs a problem of the test itself. */
+    /** Logs a problem in the test harness, as opposed to a bug in pgcm. */
     readonly logProblem: (what: string) => void,
     private readonly signal: AbortSignal,
   ) {}
@@ -60,7 +60,7 @@ export class Site {
     );
   }
 
-  /** A random node. The primary is preferred, because its loss is more interesting. */
+  /** A random node. The choice is biased towards the primary, because faults there are more interesting. */
   async node(draw: number): Promise<string | undefined> {
     const primary = draw < 0.5 ? await this.primary() : undefined;
     return primary ?? pick((2 * draw) % 1, await this.nodes());

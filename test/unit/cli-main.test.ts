@@ -122,7 +122,7 @@ describe('the program', () => {
     });
   }
 
-  it('reports that nothing was moved (exit status 143) if SIGTERM interrupts the switchover checks', async () => {
+  it('reports that the primary was not moved if SIGTERM interrupts the switchover checks', async () => {
     // This server accepts connections but never answers. So `pgcm failover` hangs in its checks until the signal
     // arrives.
     const silent = createServer().listen(0, '127.0.0.1');

@@ -154,7 +154,7 @@ describe('writing the config file', () => {
     assert.equal(
       writer.signal,
       'SIGKILL',
-      `the process must be killed before the rename, but it printed: ${String(writer.stderr)}`,
+      `the process was not killed before the rename; its stderr: ${String(writer.stderr)}`,
     );
     assert.equal(readFileSync(file, 'utf8'), 'old');
     assert.equal(readdirSync(folder).length, 2);
@@ -168,7 +168,7 @@ describe('the pgbouncer.ini that pgcm generates from a template', () => {
     PgBouncerIni.open({ configFile: file, templateFile: join(folder, 'template'), timeout: 10_000 }, never);
   const template = (text: string): void => writeFileSync(join(folder, 'template'), text);
 
-  it('cannot be opened without a valid template', async () => {
+  it('requires a valid template', async () => {
     await assert.rejects(
       open(),
       (error) => hasCode(error, 'bad-template') && /template: .*ENOENT/.test(error.message),
@@ -215,7 +215,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('includes a read-only database in a pause only if it might be pointing to the primary', async () => {
+  it('has its read-only database paused only if that database might point to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(
@@ -242,7 +242,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.equal(config.isCurrent(viewAt('10.77.0.12', topology)), false);
   });
 
-  it('cannot be opened if the template could produce a host= without a value', async () => {
+  it('rejects a template that could produce a host= without a value', async () => {
     template(
       'app = host={{.Host}}\n[databases]\nro = host={{#each Replicas}}{{Address}}{{/each}} port=5432\n',
     );

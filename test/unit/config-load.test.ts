@@ -57,7 +57,7 @@ describe('the sources of an option', () => {
     assert.deepEqual([config['etcd-timeout'], config['pgbouncer-user']], [3_000, 'pgbouncer']);
   });
 
-  it('promote-timeout has the value of pause-expiry by default, unless pause-expiry is 0', async () => {
+  it('promote-timeout defaults to pause-expiry, unless pause-expiry is 0', async () => {
     const promote = async (flags: Record<string, string>): Promise<number> =>
       (await load({ flags })).config['promote-timeout'];
     assert.equal(await promote({}), 25_000);
@@ -227,7 +227,7 @@ describe('relations between options', () => {
     assert.equal((await problemsOf({ flags: { 'pause-timeout': '30s', 'pause-expiry': '5' } })).length, 1);
   });
 
-  it('are not checked if the command does not use these options', async () => {
+  it('are not checked for options that the command does not use', async () => {
     const toml = 'pause-timeout = "30s"\npause-expiry = "10s"';
     assert.deepEqual(await problemsOf({ toml, command: 'proxy' }), []);
     assert.equal((await problemsOf({ toml, command: 'failover' })).length, 1);
@@ -309,7 +309,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('the environment overrides the TOML file, even if one sets a password and the other a password file', async () => {
+  it('the environment overrides the TOML file, even if only one of them uses a password file', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',
@@ -365,7 +365,7 @@ describe('password files and TLS files', () => {
     ]);
   });
 
-  it('cause a warning if every user can read a private key, or a configuration with passwords', async () => {
+  it('cause a warning if every user can read a private key, or a configuration file that contains a password', async () => {
     const key = temporaryFile(KEY, 0o644);
     const certificate = temporaryFile(CERTIFICATE, 0o644);
     const toml = (secrets: string): string =>

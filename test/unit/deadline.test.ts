@@ -106,7 +106,7 @@ describe('withEither', () => {
   });
 
   for (const which of [0, 1]) {
-    it(`forwards an abort of sources[${which}] to the callback, even if it happened before the call`, async () => {
+    it(`aborts the callback if sources[${which}] is aborted before or during the call`, async () => {
       const reason = new PgcmError('aborted', 'enough');
       const sources = [new AbortController(), new AbortController()] as const;
       const reasonOf = withEither(sources[0].signal, sources[1].signal, async (on) => {

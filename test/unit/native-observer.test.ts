@@ -34,7 +34,9 @@ const blank = {
   ...{ position: 0n, asks: 0, answers: 0 },
 };
 
-/** The member pg01 or pg02, with a simulated PostgreSQL and etcd. Tests can read what it observes and decides. */
+/**
+ * One cluster member (pg01 or pg02), with a fake PostgreSQL and a fake etcd. Exposes what the member sees and decides.
+ */
 class Host {
   state: ServerState = running;
   role: LocalRole = primary;
@@ -313,7 +315,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host = await new Host('pg02').begin();
     });
 
-    // If the member had data before, the directory may be empty only because its disk is not mounted.
+    // If the member had data before, an empty directory may just mean that the disk is not mounted.
     it('an empty data directory is filled from a base backup only if it never held data of this cluster', async () => {
       host.reports({});
       const lost = { systemIdentifier: '7', advice: 'mount it' };

@@ -11,7 +11,7 @@ import { viewAt } from '../fakes/views.js';
 
 const names = (members: readonly { readonly name: string }[]): string =>
   members.map(({ name }) => name).join(' ');
-/** A topology (the published state of all members) in which pg02 and pg03 have the properties in `parts`. */
+/** Builds a topology (the published state of all members). `parts` overrides fields of the standbys pg02 and pg03. */
 const changed = (parts: Partial<PublishedMember>): PublishedTopology => {
   const whole = topologyOf('pg01');
   return {
@@ -55,7 +55,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     );
   });
 
-  it('list no replicas if all standbys are down (with replica-fallback=primary, they list the primary)', () => {
+  it('list no replicas if all standbys are down, unless replica-fallback=primary makes the primary stand in', () => {
     const down = changed({ up: false });
     assert.equal(names(viewAt('10.77.0.11', down).replicas), '');
     assert.equal(names(viewAt('10.77.0.11', down, 'primary').replicas), 'pg01');

@@ -8,7 +8,7 @@ import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 
 describe('pgcm does not repeat the defects of its predecessor, pgsql-cluster-manager', () => {
-  it('each clean-up step has its own deadline, no matter how long the switchover took', async () => {
+  it('each clean-up step gets its full timeout, even if the switchover itself has timed out', async () => {
     const log = new FakeLog();
     const done: string[] = [];
     const undo = (name: string): object => ({

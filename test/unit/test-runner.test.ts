@@ -97,7 +97,7 @@ test('the result counts tests but not suites, and lists skipped and todo tests b
   assert.doesNotMatch(printed, /"passed"/);
 });
 
-test('the reason for a failure includes the first and the last lines of a long error', async () => {
+test('a long error message is shortened to its first and last lines', async () => {
   const { failed } = await run(`
     test('a', () => { throw new Error(['first', ...Array(500).fill('middle'), 'last'].join('\\n')); });`);
   assert.match(failed.join(), /^a: first \| middle.{0,1600}middle \| last$/);
@@ -112,7 +112,7 @@ test('a file fails if it exits with a non-zero status, even if its tests have pa
   assert.deepEqual(result.complaints, ['ended with status 3, although no test failed']);
 });
 
-test('a suite in which a test fails does not count as a second failure', async () => {
+test('a failed test counts once, and not again for its suite', async () => {
   const { passed, failed } = await run(`
     describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('b'); }); });`);
   assert.deepEqual({ passed, failed }, { passed: 1, failed: ['b: b'] });
@@ -165,7 +165,7 @@ test('`npm test` runs the quick tests by default, and everything with the argume
   assert.ok(!parseTestArguments(['contract']).isQuick);
 });
 
-test('with only a name pattern, `npm test` runs matching tests of every kind, but not on other Node.js versions', () => {
+test('`npm test -- PATTERN` searches the unit, model, contract and acceptance tests', () => {
   const parts = (...args: readonly string[]): readonly string[] => parseTestArguments(args).parts;
   assert.deepEqual(parts('switchover'), ['unit', 'model', 'contract', 'acceptance']);
   assert.deepEqual(parts('node', 'unit', 'deadline'), ['unit', 'node']);

@@ -38,8 +38,8 @@ const ANSWER_OF_DEAD: Milliseconds = 150;
 
 /**
  * Asks the other members for the newest entitlement record that they have seen. Before a promotion, their answers show
- * whether the record in etcd is stale, for example after etcd was restored from a backup. The connections stay open, so
- * that the promotion is fast.
+ * whether the record in etcd is stale, for example after etcd was restored from a backup. This class also polls the
+ * members in the background. That keeps the connections open, so a promotion need not wait for new ones.
  */
 export class Peers implements Service {
   readonly name = 'staying connected to the other members';

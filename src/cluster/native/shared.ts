@@ -19,9 +19,9 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
- * The maximum lifetime of a claim. Before its promotion, a standby reserves the next timeline by writing a claim into
- * the entitlement record in etcd. A claim has failed if it expires or is replaced before the promotion is complete.
- * Each failure doubles the lifetime of the next claim, up to this limit.
+ * The maximum lifetime of a claim. A claim is an entry in the entitlement record in etcd: a standby writes it before
+ * its promotion, to reserve the next timeline. A claim fails if it expires or is replaced before the promotion is
+ * complete. Each failure doubles the lifetime of the next claim, up to this limit.
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
@@ -82,7 +82,7 @@ export class SharedState {
     return this.#coordination;
   }
 
-  /** Whether this member has read everything that etcd knows about the cluster. */
+  /** Whether both `record` and `coordination` have been read from etcd at least once. */
   get isComplete(): boolean {
     return this.#record !== undefined && this.#coordination !== undefined;
   }
@@ -106,11 +106,11 @@ export class SharedState {
   }
 
   /**
-   * Resolves when the newest record is stored on this host. Wait for that before you act on the record.
+   * Resolves once the newest record has been saved to the local disk. Wait for that before you act on the record.
    * @throws PgcmError if this member could not store the newest record that it has seen
    */
   get remembered(): Promise<void> {
-    // Try again. Perhaps the disk was full, and has room now.
+    // If the last write failed, retry it. A full disk may have room again.
     return this.#remembered.catch(() => this.#store());
   }
 

@@ -34,7 +34,8 @@ const SETTLING: { readonly interval: Milliseconds; readonly span: Milliseconds }
 
 /**
  * When the primary begins to move, polling pauses for `span`, because a poll would slow down the move. Most moves end
- * within this time. Two such pauses are at least `awakeAfter` apart, so that pgcm notices a failed move.
+ * within this time. After a pause, polling continues for at least `awakeAfter`, so that repeated pauses cannot hide a
+ * failed move.
  */
 const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } = {
   span: 2_000,
@@ -42,8 +43,8 @@ const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } =
 };
 
 /**
- * If the last result is outdated, pgcm polls again after this delay. The delay lets the proxies switch to the new
- * primary before the poll adds load.
+ * The delay between the hint 'outdated' (the cluster has changed since the last poll) and the extra poll that it
+ * triggers. The delay lets the proxies switch to a new primary before crm_mon adds load.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 

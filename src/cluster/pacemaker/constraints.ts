@@ -120,7 +120,7 @@ function toConstraint(element: z.output<typeof location>): LocationConstraint {
   };
 }
 
-/** A rule that sets no role inherits the role of its constraint. */
+/** Converts a rule to a Preference. A rule that sets no role inherits `role` from its constraint. */
 function toPreference(of: Rule, role: string | undefined): Preference {
   const all = of['@boolean-op'] !== 'or';
   const node = of.expression.find((e) => e['@attribute'] === '#uname' && e['@operation'] === 'eq');

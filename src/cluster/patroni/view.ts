@@ -27,7 +27,7 @@ export interface Known {
 /** The default of Patroni's setting ttl. */
 const TTL: Milliseconds = 30_000;
 
-/** The time allowed for a standby to notice that the leader lock has expired, and to become the primary. */
+/** An upper estimate of the time that a standby needs to notice the expired leader lock and become the primary. */
 const PROMOTION: Milliseconds = 15_000;
 
 export function isSynchronous({ synchronous_mode: mode }: Settings): boolean {

@@ -25,7 +25,7 @@ export interface Endpoint {
 }
 
 /**
- * @param texts `http://host:port` or `https://host:port`; `host:port` has the same meaning as `http://host:port`
+ * @param texts the values of etcd-endpoints: `https://host:port`, `http://host:port`, or `host:port` (implies http)
  * @throws PgcmError with the code `usage` if an endpoint or a certificate is invalid. The message names every invalid
  * endpoint.
  */

@@ -11,8 +11,8 @@ export async function answers(member: Member, limits: Limits): Promise<void> {
 }
 
 /**
- * Checks that `member` is the etcd leader. If not, throws a MemberFailure of the kind `not-sent`, so that the caller
- * can try another member.
+ * Checks that `member` is the etcd leader. If not, throws a MemberFailure of the kind `not-sent`, which tells the
+ * caller that it can safely retry on another etcd member.
  */
 export async function requireLeader(member: Member, limits: Limits): Promise<void> {
   const { header, leader } = await new MaintenanceClient(member.within(limits)).status();

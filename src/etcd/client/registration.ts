@@ -27,7 +27,7 @@ export interface RegistrationOptions<T> {
   readonly ttl?: Milliseconds;
 }
 
-/** How long the key of a dead process stays. */
+/** The default for the option `ttl`. */
 const TTL: Milliseconds = 10_000;
 
 /** The delay after a failure. It is short, so that pgcm notices quickly when etcd works again. */
@@ -179,8 +179,8 @@ export class LeasedRegistration<T> implements Registration<T> {
 }
 
 /**
- * If another process has overwritten the key, this process waits for this long before it writes the key again. Without
- * this delay, two processes with the same key would overwrite each other in a tight loop.
+ * If another process has overwritten the key, we wait this long before writing it again. Without this delay, two
+ * processes with the same key would overwrite each other in a tight loop.
  */
 const TAKEN: Backoff = { min: 1_000, max: 10_000 };
 

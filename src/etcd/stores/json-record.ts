@@ -16,7 +16,7 @@ export class JsonRecord<T, Json = unknown> {
   readonly schema: z.ZodType<T, Json>;
   readonly #maxBytes: number;
 
-  /** @param maxBytes longer values are refused before they are parsed */
+  /** @param maxBytes the size limit; `parse` rejects larger values without parsing them */
   constructor(name: string, maxBytes: number, schema: z.ZodType<T, Json>) {
     this.name = name;
     this.schema = schema;
@@ -62,8 +62,8 @@ function describeIssues({ issues }: z.ZodError): string {
 
 /*
  * The functions below define the types of fields. Long lists and long human-readable texts are truncated, so that a
- * long error message cannot prevent a record from being written or read. Values that programs act on (ids, revisions,
- * kinds) are rejected if they are invalid.
+ * record stays valid even if it contains, for example, a very long error message. Values that programs act on (ids,
+ * revisions, kinds) are rejected if they are invalid.
  */
 
 /**
@@ -86,7 +86,8 @@ function shorten(value: string, max: number): string {
 }
 
 /**
- * Matches a valid id. Ids become part of etcd keys, and of the names of objects that pgcm creates in other programs.
+ * Matches a valid id. Only a few characters are allowed, because ids are used in etcd keys and in names that pgcm
+ * passes to other programs.
  */
 export const ID = /^[A-Za-z0-9][A-Za-z0-9._:@-]{0,127}$/;
 

@@ -26,8 +26,8 @@ export class ClientWaits {
   }
 
   /**
-   * Call this when the pause ends. Assumes that the clients that were waiting at the last call of `record` are still
-   * waiting.
+   * Call this when the pause ends. If clients were waiting at the last `record` call, the time since then is added to
+   * their wait.
    */
   end(): void {
     for (const { clientsWaiting, longestWait, at } of this.#samples.values()) {

@@ -13,7 +13,7 @@ export interface InspectedBouncer {
 /** Selects the databases that a pause affects. */
 export type HeldDatabases = (databases: readonly BouncerDatabase[]) => PauseScope;
 
-/** The expected format of query_wait_timeout: seconds. A value in any other format is reported as unknown. */
+/** query_wait_timeout should be a plain number of seconds. Any other value is reported as unknown. */
 const SECONDS = /^\d{1,9}(\.\d+)?$/;
 
 /**

@@ -11,8 +11,8 @@ const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 const READ_ONLY = '25006';
 
 /**
- * Classifies an error from PostgreSQL. Any SQLSTATE not listed above, such as a wrong password, shows that the server
- * is accepting connections.
+ * Classifies an error from PostgreSQL. An error whose SQLSTATE is not listed above (for example, a wrong password)
+ * shows that the server is accepting connections.
  */
 export function findingOfError(sqlState: string, message: string): ProbeFinding {
   if (ACCEPTS_NOBODY.has(sqlState)) return { kind: 'rejects', why: message };

@@ -24,7 +24,7 @@ export interface DataEnd {
 
 /**
  * pgcm compares only this many bytes, at the end of the replayed WAL. This small part is enough, because every WAL
- * record contains a checksum, and the position of the record before it. Records of two different histories are
+ * record contains a checksum and the position of the previous record. Records of two different histories are
  * practically never equal.
  */
 const COMPARED = 8192n;
@@ -42,7 +42,8 @@ export async function compare(
   signal: AbortSignal,
 ): Promise<Comparison> {
   try {
-    // Read the standby's WAL position before the primary's. In this order, only a diverged standby can be ahead.
+    // Read the standby's WAL position before the primary's. In the opposite order, a healthy standby could seem to be
+    // ahead of the primary.
     const end = await endOfStandby(options, signal).catch((error: unknown) => {
       if (hasCode(error, 'unavailable', 'timed-out')) return error;
       throw error;
@@ -115,8 +116,7 @@ function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: stri
 /**
  * Checks whether this member and the primary use the same number for two different timelines, created by separate
  * promotions. Such timelines usually begin at different positions. So this function compares the history files of the
- * two members. The local file still has the local start position, because PostgreSQL never overwrites it with the
- * primary's file.
+ * two members. This works because PostgreSQL never overwrites an existing local history file with the primary's.
  * @returns a description of the difference, or undefined if none was found
  */
 async function whyOtherPast(

@@ -61,8 +61,8 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
 }
 
 /**
- * Writes the configuration files. If postgresql.conf is outside of the data directory, an administrator maintains these
- * files. In that case, this function only removes the unused files that initdb has created.
+ * Writes postgresql.conf, pg_hba.conf and pg_ident.conf. If the administrator keeps the configuration outside the data
+ * directory, this function instead deletes the unused copies that initdb has created.
  */
 async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');
@@ -118,7 +118,7 @@ pgcm  ${quoteName(username)}  pgcm
 /**
  * Creates pgcm's roles and the SQL function pgcm.timeline_history() on an existing primary. Existing roles keep their
  * passwords.
- * @throws PgcmError `unavailable`, `timed-out`, `aborted`
+ * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`
  */
 export async function prepareRunning(options: ServerOptions, signal: AbortSignal): Promise<void> {
   const { local, standbyUser } = options;
@@ -221,6 +221,7 @@ function quoteName(name: string): string {
  * Quotes a string literal for SQL. Refuses line breaks, because the single-user mode ends a statement at an empty line.
  */
 function quoteText(text: string): string {
-  if (/[\n\0]/.test(text)) throw new PgcmError('usage', 'the password of the standbys contains a line break');
+  if (/[\n\0]/.test(text))
+    throw new PgcmError('usage', 'the password of the replication user contains a line break');
   return `'${text.replace(/'/g, "''")}'`;
 }

@@ -5,8 +5,8 @@ import type { DataControlFile } from './control-file.js';
 import { historyName, parseTimelineHistory, walFileName } from './timeline-history.js';
 
 /**
- * The names of the history files in pg_wal decide which timeline PostgreSQL chooses. The functions in this file add and
- * remove history files, so that PostgreSQL chooses the right timeline.
+ * PostgreSQL chooses the timeline for a recovery or a promotion from the names of the history files in pg_wal. The
+ * functions here steer that choice by adding and removing history files.
  */
 
 /**

@@ -9,8 +9,8 @@ export interface ServerOptions {
   readonly member: string;
   readonly dataDirectory: string;
   /**
-   * The directory with PostgreSQL's binaries. If empty, pgcm uses the standard location for the data directory's major
-   * version.
+   * The directory with PostgreSQL's binaries. If empty, pgcm reads the PostgreSQL version from the data directory, and
+   * looks for matching binaries in the standard location.
    */
   readonly binDir: string;
   /** The path of postgresql.conf. If empty, pgcm uses the one in the data directory. */

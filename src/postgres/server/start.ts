@@ -115,8 +115,8 @@ async function launch(options: ServerOptions): Promise<number> {
       cwd: '/',
       env: {
         ...env,
-        // `stop()` finds PostgreSQL by its working directory. Until PostgreSQL has called chdir(), this variable
-        // identifies it instead.
+        // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. A new
+        // postmaster has not called chdir() yet, so pgcm also looks for this environment variable.
         [USED_DATA]: options.dataDirectory,
         // If PostgreSQL inherited this socket, it would notify systemd when it shuts down. systemd would conclude that
         // pgcm's service is stopping, and kill pgcm 90 s later.

@@ -42,7 +42,7 @@ export const checkpoint: Step<SwitchoverContext> = {
   },
 };
 
-/** True if pgcm has no database role on the primary. The step `check` reports the consequences. */
+/** True if pgcm cannot log in to PostgreSQL on the primary. The step `check` reports this as a finding. */
 function hasNoRole({ facts }: SwitchoverContext): boolean {
   const primary = facts && primaryNode(facts);
   return (primary && valueOf(primary.inspection))?.postgres?.withoutRole !== undefined;

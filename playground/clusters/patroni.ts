@@ -34,7 +34,7 @@ interface PatroniMember {
 export function readPatroni(text: string): ClusterView {
   const [cluster, config] = text.split('\n').map(parseObject);
   const members = (cluster?.['members'] ?? []) as readonly PatroniMember[];
-  // Before Patroni 3.1, the state of every working standby is "running". Since then, a standby that streams has the
+  // Before Patroni 3.0.4, the state of every working standby is "running". Since then, a standby that streams has the
   // state "streaming". A standby "in archive recovery" does not stream, so it does not count as online.
   const online = members.filter(({ state }) => ['running', 'streaming'].includes(state));
   const named = (match: (member: PatroniMember) => boolean): string[] =>

@@ -4,8 +4,8 @@ import { run } from './cli/run.js';
 import { abortOnSignals } from './util/interrupt.js';
 
 /**
- * Wraps stdout or stderr so that a write error does not crash pgcm. A switchover must continue even if the program that
- * reads the output exits.
+ * Wraps stdout or stderr so that a write error does not crash pgcm. For example, a switchover must continue if the
+ * output is piped to a program and that program exits.
  */
 function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
   const out: Output & { failure?: Error } = {
@@ -13,7 +13,8 @@ function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
     isTerminal: stream.isTTY,
   };
   stream.on('error', (error: NodeJS.ErrnoException) => {
-    // EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was closed.
+    // Two errors are harmless. EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was
+    // closed.
     if (error.code !== 'EPIPE' && error.code !== 'EIO') out.failure = error;
   });
   return out;

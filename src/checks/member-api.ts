@@ -3,8 +3,8 @@ import type { NodeApi } from '../domain/node-api.js';
 
 /**
  * Returns a failover API client for a member that has no `pgcm supervise` of its own. Several supervise processes on
- * other hosts (`speakers`) can answer for this member. They are tried in order. One that does not answer moves to the
- * end of the list.
+ * other hosts (`speakers`) can answer for this member. The client tries them in order. If a process does not answer,
+ * the client moves it to the end of the list.
  */
 export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi {
   let apis = speakers.flatMap((api) => api.on?.(member) ?? []);
@@ -18,8 +18,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
       try {
         return await call(api);
       } catch (error) {
-        // Send the next call to another supervise process. Retry the current call only after 'unavailable', because
-        // after 'timed-out' the caller has no time left.
+        // If this supervise process did not answer, move it to the end of the list. After 'unavailable', retry the call
+        // on the next process. After 'timed-out', do not retry: the caller has no time left.
         if (hasCode(error, 'unavailable', 'timed-out')) apis = [...apis.filter((one) => one !== api), api];
         if (signal.aborted || !hasCode(error, 'unavailable')) throw error;
         first ??= error;

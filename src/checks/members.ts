@@ -13,8 +13,8 @@ export interface MemberStatus {
    */
   readonly api: string;
   /**
-   * The role that the cluster manager reports. If the cluster manager does not list the member, this is the role in the
-   * published topology: the list of members that `pgcm supervise` writes to etcd.
+   * The role that the cluster manager reports. If the cluster manager does not list the member, the role comes from the
+   * published topology (the list of members that `pgcm supervise` writes to etcd).
    */
   readonly role: Member['role'];
   readonly syncState: WalSender['syncState'] | 'unknown';
@@ -58,10 +58,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 }
 
 /**
- * Returns the members of the published topology. If the topology is outdated, all roles are set to 'unknown'. `pgcm
- * supervise` always publishes the topology and the route together. So if they disagree about the primary, some other
- * program (such as pgsql-cluster-manager) must have moved the primary. In that case, the published addresses are still
- * right, but the roles are not.
+ * Returns the members of the topology that `pgcm supervise` has published in etcd. supervise always publishes the
+ * topology and the route together. If the two name different primaries, another program (such as pgsql-cluster-manager)
+ * must have moved the primary. The addresses in the topology are then still right, but the roles are outdated. So this
+ * function returns all roles as 'unknown'.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);

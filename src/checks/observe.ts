@@ -42,9 +42,9 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * Marks a `pgcm supervise` instance that is down or cannot reach the cluster manager, while another instance can
-   * stand in for it. A switchover can still go ahead. This applies only where `pgcm supervise` runs outside the
-   * database hosts, because there every instance can act for all members.
+   * True if this `pgcm supervise` instance is down or cannot reach the cluster manager, but a switchover does not need
+   * it. This is only possible if `pgcm supervise` runs outside the database hosts. There, every instance can act for
+   * all members, so a working instance stands in for this one.
    */
   readonly isSpare?: true;
 }
@@ -131,7 +131,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 
 /**
  * Asks each `pgcm supervise` for the state of its node. An instance that runs outside the database hosts acts for
- * several members. If it can reach the cluster manager, its entry in the result is replaced by one entry per member.
+ * several members. If such an instance can reach the cluster manager, the result has one entry for each of those
+ * members, and none for the instance.
  */
 async function askNodes(
   apis: readonly NodeApi[],
@@ -241,7 +242,7 @@ export function whyNoApi({ nodes }: Facts): string {
   const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
   return silent.length === 0
     ? 'failover-api-endpoints has no endpoint for this member'
-    : `none of the endpoints that answer belongs to this member; these endpoints do not answer: ${silent.join(', ')}`;
+    : `no endpoint has answered for this member; these endpoints do not answer: ${silent.join(', ')}`;
 }
 
 /** The cluster as the cluster manager sees it. Prefers the view of a node with quorum. */
@@ -250,7 +251,7 @@ export function topologyOf({ nodes }: Facts): Topology | undefined {
   return seen.find(({ quorum }) => quorum) ?? seen[0];
 }
 
-/** A health check covers the cluster manager and these other components. */
+/** The components that a health check reports, apart from the cluster manager. */
 const otherParts: readonly string[] = ['pgbouncer', 'postgres', 'etcd'];
 
 /** The name of the cluster manager, according to the health checks. */

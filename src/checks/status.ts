@@ -54,7 +54,7 @@ export function isWell({ wrong, unknown }: ClusterStatus): boolean {
 }
 
 /** How many switchovers `pgcm status` shows. */
-const LAST = 5;
+const SWITCHOVERS_SHOWN = 5;
 
 /** Collects everything that `pgcm status` shows. `now` returns the wall-clock time. */
 export async function clusterStatus(
@@ -72,7 +72,7 @@ export async function clusterStatus(
     wrong: [
       ...statusFindings(facts, (run) => hasEnded(run, facts)).map(describeFinding),
       ...certificates
-        .filter(({ expires }) => Date.parse(expires) < now().getTime() + SOON)
+        .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
         .map(describeExpiry),
     ],
     unknown: unknownIn(facts),
@@ -91,12 +91,12 @@ export async function clusterStatus(
     })),
     obstacles: obstaclesOf(facts),
     certificates,
-    history: valueOf(facts.history)?.reports.slice(0, LAST),
+    history: valueOf(facts.history)?.reports.slice(0, SWITCHOVERS_SHOWN),
   };
 }
 
 /** A certificate that expires within this time is reported, because pgcm should have renewed it long ago. */
-const SOON: Milliseconds = 30 * 24 * 3_600_000;
+const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
 function certificatesOf({ nodes }: Facts): ClusterStatus['certificates'] {
   return nodes.flatMap((node) => {
@@ -107,7 +107,7 @@ function certificatesOf({ nodes }: Facts): ClusterStatus['certificates'] {
 
 function describeExpiry({ host, expires }: ClusterStatus['certificates'][number]): string {
   return (
-    `the certificate of ${host} expires on ${expires.slice(0, 10)}. If pgcm has created it, run on ${host}: ` +
+    `the certificate of ${host} expires on ${expires.slice(0, 10)}. If pgcm created this certificate, run on ${host}: ` +
     'systemctl start pgcm-renew && journalctl --unit pgcm-renew'
   );
 }
@@ -129,7 +129,10 @@ function notesAbout(facts: Facts): ClusterStatus['notes'] {
   ];
 }
 
-/** Whether a switchover has certainly ended: nobody holds the failover lock, or another switchover holds it. */
+/**
+ * Whether the switchover `run` has certainly ended. It has if the failover lock is free, or if a different switchover
+ * holds the lock.
+ */
 function hasEnded(run: string, { lock }: Facts): boolean {
   if (lock.kind !== 'answer') return false;
   return lock.value === undefined || (lock.value.holder !== undefined && lock.value.holder.id !== run);
@@ -138,7 +141,8 @@ function hasEnded(run: string, { lock }: Facts): boolean {
 function unknownIn(facts: Facts): readonly string[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
-  // If an endpoint does not answer, skip the check for members without an endpoint: it could be theirs.
+  // Report members without an endpoint only if all endpoints answer. An endpoint that does not answer could belong to
+  // one of these members.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
   return [
     ...silentInEtcd(facts),
@@ -171,7 +175,7 @@ function primarySince(facts: Facts, address: string): string | undefined {
 }
 
 /**
- * Returns the end time of the last successful switchover. Undefined if this switchover did not move the primary to
+ * Returns the end time of the last successful switchover. Returns undefined unless that switchover moved the primary to
  * `address`.
  */
 function movedAt(facts: Facts, address: string): string | undefined {

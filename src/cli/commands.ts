@@ -38,8 +38,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   join: {
     summary: 'add this host to a cluster',
     about: [
-      'HOST is a database host of the cluster. Run `pgcm token` there to get the full command line. The new host ' +
-        'copies the data of the primary and becomes a standby. Clients do not notice this. Needs root.',
+      'HOST is a database host that is already in the cluster. Run `pgcm token` on HOST to get the full `pgcm join` ' +
+        'command. The new host copies the data of the primary and becomes a standby. Clients do not notice this. Needs root.',
       'With --app, this host gets only PgBouncer, which always connects to the primary.',
     ],
     statuses: usual,
@@ -48,7 +48,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'allow more hosts to join the cluster',
     about: [
       'Prints the `pgcm join` command for a new host, with a token that is valid for an hour. Whoever has the token can join ' +
-        'the cluster, and read and change all its data. So do not publish it. Run this command on a database host, as root.',
+        'the cluster, and read and change all its data. So keep the token secret. Run this command on a database host, as root.',
     ],
     statuses: usual,
   },
@@ -65,7 +65,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
         '`pgcm leave` on it instead. A removed application host loses its permissions ' +
-        'in etcd, unless you run your own etcd. Its certificate stays valid, so the host can still read the state of the cluster.',
+        'in etcd, unless you run your own etcd. The certificate of the removed host stays valid, so that host can still ' +
+        'read the state of the cluster.',
     ],
     statuses: usual,
   },
@@ -84,8 +85,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   supervise: {
     summary: 'publish the address of the primary, and serve the failover API',
     about: [
-      'Runs on each Postgres node. With Patroni, it can run on any host. Gets the address of the primary from the ' +
-        'cluster manager and publishes it in etcd. While its node has no quorum, supervise does not change that address.',
+      'Runs on each Postgres node. With Patroni, supervise can run on any host. supervise gets the address of the primary from the ' +
+        'cluster manager and publishes it in etcd. If supervise runs on a node without quorum, it does not change the published address.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
         'With pacemaker-agent = "pgcm", supervise performs these actions when Pacemaker requests them. In both cases, supervise ' +
         'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
@@ -116,7 +117,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         '`pgcm cleanup`.',
       'The pause has four phases, each with its own timeout. First, open transactions finish (pause-timeout). ' +
         'Next, the cluster manager accepts the move (twice the value of pacemaker-timeout). Then the standby is promoted ' +
-        '(promote-timeout). Finally, PgBouncer connects to it (resume-timeout). The option pause-expiry ' +
+        '(promote-timeout). Finally, PgBouncer connects to the new primary (resume-timeout). The option pause-expiry ' +
         'limits the whole pause.',
     ],
     statuses: [
@@ -125,7 +126,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       usual[2],
       [
         '3',
-        'refused by the checks, or another failover holds the lock: nothing was changed; with --dry-run: the failover would be refused',
+        'refused because a check failed or another failover holds the lock. Nothing was changed. With --dry-run: the failover would be refused',
       ],
       ['4', 'failed and undone: clients continue on the old primary and saw no error'],
       ['5', 'failed after the move had begun: the message describes the current state'],
@@ -136,8 +137,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   cleanup: {
     summary: 'clean up after a failover command that died',
     about: [
-      'Withdraws any move that pgcm has requested from the cluster manager. Then lets all clients continue on the server that ' +
-        'they use now, and deletes the pause request and the lock of a dead failover. If the cluster manager ' +
+      'If pgcm has asked the cluster manager to move the primary, this command withdraws that request. Then it lets all paused ' +
+        'clients continue on their current server. It also deletes the pause request and the lock of the dead failover. If the cluster manager ' +
         'might still move the primary, clients stay paused. The command prints one line for each leftover it finds.',
       'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
         'lock expires after 10 s, and supervise cancels an abandoned move within a minute.',
@@ -156,9 +157,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   create: {
     summary: 'create a cluster in which pgcm runs PostgreSQL',
     about: [
-      'Only with cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
+      'Requires cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
         'PostgreSQL. If the data directory (postgres-data-dir) is empty, the command runs initdb there. If a ' +
-        'primary already runs there, the command takes over this primary without a restart. Then start ' +
+        'primary already runs in that directory, the command takes over this primary without a restart. After the command, start ' +
         '`pgcm supervise` on this host. From then on, supervise runs PostgreSQL.',
       'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
     ],
@@ -173,7 +174,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   maintenance: {
     summary: 'suspend or resume all automatic actions of pgcm',
     about: [
-      'Only with cluster-manager = "native". After `pgcm maintenance on`, PostgreSQL keeps running on all members, but pgcm ' +
+      'Requires cluster-manager = "native". After `pgcm maintenance on`, PostgreSQL keeps running on all members, but pgcm ' +
         'no longer starts, stops or promotes it. So you can restart PostgreSQL or change its settings by hand. If the primary ' +
         'fails during that time, there is no new primary until you run `pgcm maintenance off`.',
       'Without an argument, the command only prints whether maintenance is on.',
@@ -184,15 +185,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'replace a lost entitlement record (the list of members that may be promoted)',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
-        "or with pgcm's own resource agent. pgcm promotes no member if the entitlement record in etcd is missing, " +
-        'belongs to another cluster, or is older than a record that a member has already seen. Run ' +
+        "or with pgcm's own resource agent. pgcm promotes no member without a valid entitlement record in etcd. The record " +
+        'may be missing, belong to another cluster, or be older than a record that a member has already seen. In these cases, run ' +
         '`pgcm adopt NODE` on NODE. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
       'NODE should be the most recent primary or its synchronous standby. Commits that NODE does not have are lost.',
       'With cluster-manager = "native", run the command as the system user postgres. Standbys can continue ' +
         'to run, but make sure that no other member runs as a primary.',
       "With pgcm's own resource agent, run the command as root. All other members must be down. pgcm " +
-        'checks that the cluster manager has quorum and reports these members as stopped, and that no ' +
+        'checks that the cluster manager has quorum and reports these members as stopped. pgcm also checks that no ' +
         'program answers on their PostgreSQL port. Start the other members once NODE is the primary. They ' +
         'will follow NODE.',
     ],
@@ -222,7 +223,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   history: {
     summary: 'show the reports of the last failovers',
     about: [
-      'Shows finished and failed failovers, the newest first: the old and the new primary, how long clients waited, the ' +
+      'Shows finished and failed failovers, the newest first. Each report has the old and the new primary, how long clients waited, the ' +
         'duration of each step, and errors. pgcm keeps the newest 100 reports in etcd.',
     ],
     statuses: [...usual, interrupted],
@@ -240,8 +241,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: "print Pacemaker's configuration for pgcm's own resource agent",
     about: [
       'Prints the resource ocf:pgcm:postgresql as a promotable clone, and the cluster properties that it needs. To load ' +
-        'this configuration, run `pgcm cluster-config crm | crm configure load update -` with crmsh, or `pgcm cluster-config pcs | sh` ' +
-        'with pcs. `pgcm cluster-config` itself changes nothing. Its output includes no fencing devices.',
+        'this configuration with crmsh, run `pgcm cluster-config crm | crm configure load update -`. To load it with pcs, run ' +
+        '`pgcm cluster-config pcs | sh`. `pgcm cluster-config` itself changes nothing. Its output includes no fencing devices.',
       'First install the agent on every node (docs/install-agent.md). This command needs --cluster-members ' +
         'and --postgres-data-dir.',
     ],
@@ -250,8 +251,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   'show-config': {
     summary: 'print every option with its effective value, as TOML',
     about: [
-      'Reads flags, environment variables and the configuration file like the other commands. Prints the result as a TOML ' +
-        'file for --config-file, with a description of each option, but without passwords. `pgcm config show` does the same.',
+      'Reads flags, environment variables and the configuration file, as the other commands do. Prints the result as a TOML ' +
+        'file that you can pass to --config-file. The output describes each option, and leaves out passwords. `pgcm config show` does the same.',
       'This command accepts the options of all commands. `pgcm COMMAND --help` describes the options of one command.',
     ],
     statuses: usual,

@@ -93,7 +93,7 @@ function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
     pauseTimeout: config['pause-timeout'],
-    // 0 requests a pause without expiry. pgcm accepts 0 only if allow-endless-pause is set.
+    // A pause-expiry of 0 means that the pause never expires. pgcm accepts 0 only if allow-endless-pause is set.
     pauseExpiry: expiry === 0 ? 'never' : expiry,
     resumeTimeout: config['resume-timeout'],
     moveTimeout: config['pacemaker-timeout'],

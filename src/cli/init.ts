@@ -22,7 +22,7 @@ export const run: Command<'init'> = async ({ config, signal, stdout }) => {
   await runSteps(steps, stdout);
   const join = `pgcm join ${host.address} --token ${await newToken(system)}`;
   stdout.write(`
-The cluster is up. Add two more hosts, so that it survives the loss of a host. On each, install pgcm and run:
+The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
   ${join}
 
 On each host with an application, run:

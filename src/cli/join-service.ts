@@ -15,10 +15,10 @@ import { openEtcd } from './parts.js';
  * systemd listens on the port that `pgcm join` connects to, and passes the socket to pgcm as this file descriptor
  * (socket activation).
  */
-const SOCKET = 3;
+const SOCKET_FD = 3;
 
 /** The service exits after this many milliseconds without a new connection. systemd restarts it on demand. */
-const IDLE = 60_000;
+const IDLE_TIMEOUT = 60_000;
 
 export const run: Command<'join-service'> = async ({ config, log, signal, stdout }) => {
   const system = new System(signal);
@@ -36,7 +36,7 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
   }
   const etcd = await openEtcd(config, log);
   const idle = new AbortController();
-  let timer = setTimeout(() => idle.abort(), IDLE);
+  let timer = setTimeout(() => idle.abort(), IDLE_TIMEOUT);
   const server = joinService(
     {
       ...{ authority, cert, key, etcd, isExternalEtcd: externalEtcdSettings(config) !== undefined },
@@ -49,9 +49,9 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
   );
   server.on('connection', () => {
     clearTimeout(timer);
-    timer = setTimeout(() => idle.abort(), IDLE);
+    timer = setTimeout(() => idle.abort(), IDLE_TIMEOUT);
   });
-  server.listen({ fd: SOCKET });
+  server.listen({ fd: SOCKET_FD });
   await untilAborted(AbortSignal.any([signal, idle.signal]));
   server.close();
   etcd.close();

@@ -50,7 +50,9 @@ Connect:           psql '${connectionString('localhost')}'
   if (!app) {
     stdout.write(`Show the cluster:  pgcm status
 Move the primary:  pgcm failover
-Add a host:        pgcm token. With three database hosts, the cluster survives the loss of any one
+Add a host:        pgcm token
+
+With three database hosts, the cluster survives the loss of any one host.
 `);
   }
   return 0;

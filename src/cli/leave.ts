@@ -26,7 +26,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   }
   const rest =
     data === ''
-      ? `To delete its keys and permissions from etcd, run this on a database host: pgcm remove ${name}`
+      ? `To delete the keys and permissions of ${name} from etcd, run this on a database host: pgcm remove ${name}`
       : `Its data is still in ${data}.`;
   stdout.write(`\n${name} no longer belongs to the cluster. ${rest}\n`);
   return 0;

@@ -34,9 +34,9 @@ export function postgresOptions(
 }
 
 /**
- * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock, which
- * only excludes sessions in the same database. So it always uses the `postgres` database, and ignores the option
- * `postgres-database`.
+ * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock. An
+ * advisory lock only blocks sessions in the same database. So the connection always uses the `postgres` database, and
+ * ignores the option `postgres-database`.
  */
 export function replicationOptions(
   config: Parameters<typeof postgresOptions>[0] & Pick<Config, 'replication-user' | 'replication-password'>,
@@ -47,9 +47,9 @@ export function replicationOptions(
 }
 
 /**
- * Returns a function that reads the control file of an old primary, and the timeline histories of the old and the new
- * primary. They show whether the old primary can rejoin as a standby. pgcm connects to the new primary over TCP, using
- * the options postgres-user and postgres-port.
+ * Returns a function that collects what pgcm needs to decide whether an old primary can rejoin as a standby. The
+ * function reads the old primary's control file, and the timeline histories of the old and the new primary. pgcm
+ * connects to the new primary over TCP, using the options postgres-user and postgres-port.
  */
 export function evidenceReader(
   config: PostgresConfig,

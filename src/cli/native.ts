@@ -32,16 +32,16 @@ import { coordinationStore, entitlementStore } from './parts.js';
 type NativeConfig = ConfigOf<'supervise'>;
 
 /** The timeout for a request to `pgcm supervise` on another member. */
-const ANSWER = 1_000;
+const MEMBER_TIMEOUT = 1_000;
 
 /** How long a single member of etcd may take to answer. */
-const ETCD_ANSWER = 500;
+const ETCD_MEMBER_TIMEOUT = 500;
 
 /**
  * The time allowed for one iteration of the loop that manages PostgreSQL. It must be long enough for a clean shutdown
  * of PostgreSQL.
  */
-const LONGEST_TURN = 120_000;
+const LONGEST_ITERATION = 120_000;
 
 const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';
 
@@ -63,8 +63,8 @@ export async function nativeOptions(
   const stateDirectory = config['agent-state-dir'];
   const local = replicationOptions(config, tls);
   const lock = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
-  // Keep the connections to the other members open. A standby queries the other members before it is promoted, and
-  // connecting only then would keep clients waiting longer.
+  // Keep the connections to the other members open. Before a standby is promoted, it queries the other members. If it
+  // had to connect first, clients would wait longer.
   const apis = new Map<string, NodeApi>();
   const apiOf = (endpoint: string): NodeApi => {
     const api = apis.get(endpoint) ?? nodeApi(endpoint, identity);
@@ -87,19 +87,19 @@ export async function nativeOptions(
     },
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
-    silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_ANSWER, signal),
+    silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
     // Do not change the etcd leader while `pgcm failover` holds its lock. The lock is tied to a lease, and a new leader
-    // resets every lease's TTL. If the command has been killed, its lock would then expire later, and clients would
-    // stay paused for longer.
+    // resets every lease's TTL. So the lock of a killed `pgcm failover` would expire later, and clients would stay
+    // paused for longer.
     leadElsewhere: async (signal) =>
       (await lock.owner(signal)) === undefined ? etcd.leadElsewhere(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],
-    ask: ({ api }, signal) => apiOf(api).recordSeen(ANSWER, signal),
+    ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
     silence: config['silence-timeout'],
     hang: config['hang-timeout'],
     isolation: config['isolation-timeout'],
     strict: config['sync-mode'] === 'strict',
-    onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_TURN),
+    onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
   };
 }
@@ -144,7 +144,7 @@ export function memberName(
   if (MEMBER_NAME.test(name)) return name;
   throw new PgcmError(
     'usage',
-    `member-name: ${JSON.stringify(name)} is not a valid name. Use at most 63 letters, digits and . _ - and begin with a letter or digit`,
+    `member-name: ${JSON.stringify(name)} is not a valid name. Use at most 63 characters: letters, digits, dots, underscores and hyphens. Begin with a letter or digit`,
   );
 }
 

@@ -25,7 +25,7 @@ import { runServices, type Service } from '../util/service-group.js';
 
 type EtcdConfig = Pick<Config, Extract<keyof Config, `etcd-${string}`>>;
 
-/** How often a command polls etcd, in milliseconds, if it does not have the option etcd-stream-poll-interval. */
+/** The etcd poll interval, in milliseconds, for commands that do not have the option etcd-stream-poll-interval. */
 export const POLL_INTERVAL = 60_000;
 
 export function etcdOptions(
@@ -47,7 +47,11 @@ export function etcdOptions(
   };
 }
 
-/** @param tls the certificates of a daemon, which reloads them. By default, the files in `etcd-tls-*` are read once. */
+/**
+ * Creates the etcd client.
+ * @param tls the TLS certificates. A daemon passes certificates that it reloads itself. Without this argument, the
+ * files named by the options `etcd-tls-*` are read once.
+ */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
   log: Log,
@@ -131,7 +135,7 @@ export function bouncersOf(
 
 /**
  * Loads the TLS files given in the options `api-tls-*` or `etcd-tls-*`. Returns undefined if none of these options is
- * set. A daemon runs the returned object as a background task, which reloads the files.
+ * set. The returned object is also a background task. A daemon runs this task to reload the files.
  */
 export async function certificates<P extends 'api' | 'etcd'>(
   prefix: P,
@@ -172,8 +176,8 @@ export async function apiIdentity(
 
 /**
  * Returns the value of the option failover-api-endpoints. In a native cluster, the default is the endpoints of the
- * members that are registered in etcd. If etcd does not answer, the members are assumed to run on the etcd hosts, which
- * is how `pgcm init` sets up a cluster.
+ * members that are registered in etcd. If etcd does not answer, pgcm assumes that the members run on the etcd hosts, as
+ * they do in a cluster set up by `pgcm init`.
  */
 export async function apiEndpoints(
   config: Pick<Config, 'failover-api-endpoints' | 'etcd-endpoints' | 'cluster-manager'> & FollowConfig,

@@ -54,7 +54,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
-    // When an etcd member fails, probe the primary at once: both might run on a host that has just gone down.
+    // When an etcd member fails, probe the primary at once. The two might share a host, and that host might be down.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
@@ -106,19 +106,20 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 };
 
 /**
- * The proxy chooses an etcd member periodically, and after each route change. It waits this long before each choice,
- * because clients and etcd are busy right after a switchover.
+ * The proxy chooses which etcd member to send its requests to. It chooses again periodically, and after each route
+ * change. This is the delay before each choice. The delay is needed because clients and etcd are busy right after a
+ * switchover.
  */
-const CALM: Milliseconds = 5_000;
-const LOOK_AGAIN: Milliseconds = 10_000;
+const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
+const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;
 
 function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
   return {
     name: 'choosing an etcd member',
     async run(signal) {
-      while ((await sleep(CALM, signal)) === 'elapsed') {
+      while ((await sleep(ETCD_CHOICE_DELAY, signal)) === 'elapsed') {
         await etcd.chooseMember(verified.value?.route.address, signal);
-        await verified.changed(LOOK_AGAIN, signal);
+        await verified.changed(ETCD_CHOICE_INTERVAL, signal);
       }
     },
   };

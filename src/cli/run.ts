@@ -44,7 +44,7 @@ export const allCommands: Commands = {
 
 /**
  * Runs pgcm. This function never throws. It prints errors on stderr.
- * @param signal aborted by SIGINT, SIGTERM or SIGHUP, with an `Interrupted` as its reason
+ * @param signal aborted by SIGINT, SIGTERM or SIGHUP. The abort reason is an `Interrupted` error.
  * @returns the exit status
  */
 export async function run(
@@ -117,7 +117,7 @@ async function start(
 }
 
 /** These commands write a full log. The other commands log only warnings and errors. */
-const LOGGING: readonly CommandName[] = [
+const FULL_LOG_COMMANDS: readonly CommandName[] = [
   'supervise',
   'proxy',
   'failover',
@@ -128,7 +128,7 @@ const LOGGING: readonly CommandName[] = [
 
 /**
  * Creates the logger. The configuration file can set `log-format`, so nothing can be logged until the file has been
- * read. That is why the `configFileLoading` event is logged after the fact.
+ * read. That is why the `configFileLoading` event is logged only after the file has been loaded.
  */
 async function startLog(
   { config, file, warnings }: Loaded,
@@ -139,12 +139,12 @@ async function startLog(
   const wanted = config['log-format'];
   const format = wanted === 'auto' ? (stderr.isTerminal ? 'logfmt' : 'json') : wanted;
   const log = createLog({ format, write: (line) => stderr.write(line) });
-  if (file !== undefined && (command === undefined || LOGGING.includes(command))) {
+  if (file !== undefined && (command === undefined || FULL_LOG_COMMANDS.includes(command))) {
     log.info(events.configFileLoading, { path: file.path });
     log.info(events.configFileLoaded, { path: file.path, hash: file.hash });
   }
   for (const warning of warnings) log.warn(events.configWarning, {}, warning);
-  return command === undefined || LOGGING.includes(command) ? log : onlyProblems(log);
+  return command === undefined || FULL_LOG_COMMANDS.includes(command) ? log : onlyProblems(log);
 }
 
 function onlyProblems(log: Log): Log {

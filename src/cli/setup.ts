@@ -22,6 +22,7 @@ export function requireRoot(command: string): void {
 }
 
 /**
+ * Returns the name and address of this host.
  * @param towards the address of another host. If the option member-address is not set, pgcm uses the local IP address
  * from which it would connect to that host.
  */
@@ -32,7 +33,10 @@ export async function thisHost(
   return { name: memberName(config), address: config['member-address'] || (await ownAddress(towards)) };
 }
 
-/** Returns the existing etcd that the etcd options point to, or undefined if pgcm should set up its own etcd. */
+/**
+ * If the etcd options name an external etcd, returns its settings and a function that connects to it. Returns undefined
+ * if pgcm should set up its own etcd.
+ */
 export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEtcd | undefined {
   const settings = externalEtcdSettings(config);
   return settings && { settings, open: () => openEtcd(config, silent) };

@@ -8,8 +8,9 @@ import type { Command } from './context.js';
 import { newToken, requireRoot, thisHost } from './setup.js';
 
 /**
- * Creates a token for `pgcm join`. When run as root, it prints the complete `pgcm join` command. The token is then
- * created as the system user pgcm, because the service that handles join requests runs as that user and must read it.
+ * Creates a token for `pgcm join`. When run as root, this command prints the complete `pgcm join` command line, and
+ * creates the token as the system user pgcm. The service that handles join requests runs as that user, and must be able
+ * to read the token.
  */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;

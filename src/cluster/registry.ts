@@ -6,7 +6,7 @@ import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
 import type { PatroniConfig } from './patroni/patroni.js';
 
-/** To add a cluster manager, add a folder beside this file, and one line to this list. */
+/** To add a cluster manager, create a folder for its adapter beside this file. Then add one line to this list. */
 const managers = {
   pacemaker: async ({ config, parts }) => (await import('./pacemaker/pacemaker.js')).create(config, parts),
   patroni: async ({ config, log }) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
@@ -27,7 +27,8 @@ export function createManager(name: keyof typeof managers, given: Given): Promis
 }
 
 /**
- * Creates the adapter for the default cluster manager, Pacemaker. `pgcm adopt` uses it unless the cluster is native.
+ * Creates the adapter for Pacemaker, the default cluster manager. `pgcm adopt` uses this adapter unless the option
+ * `cluster-manager` is `native`.
  */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);

@@ -17,7 +17,7 @@ export function usersText(name: OptionName): string {
     : commands.join(' and ');
 }
 
-/** Breaks text into lines of at most `width` characters. A longer word gets its own line. */
+/** Breaks text into lines of at most `width` characters. A word longer than `width` gets its own line. */
 export function wrap(text: string, width: number): readonly string[] {
   const lines: string[] = [];
   let line = '';

@@ -47,8 +47,8 @@ export async function useFiles(
 }
 
 /**
- * Whether pgcm uses the password file. If both a password and a password file are set, the usual precedence applies:
- * flags override environment variables, which override the configuration file.
+ * Whether pgcm uses the password file (option `file`) instead of the password itself (option `direct`). If both options
+ * are set, flags override environment variables, and environment variables override the configuration file.
  */
 function winsOver({ values, origins: from }: Draft, file: OptionName, direct: OptionName): boolean {
   return values[direct] === '' || rank(from.get(file)) > rank(from.get(direct));
@@ -110,8 +110,8 @@ function lineOf(text: string, key: string): number {
 }
 
 /**
- * Hashes the settings in a configuration file. Comments and the order of the options do not matter. Secrets are left
- * out, because the hash is logged and could be used to brute-force them.
+ * Hashes the settings in a configuration file. Comments and the order of the options do not affect the hash. Secrets
+ * are left out, because the hash is logged. An attacker could otherwise use the hash to brute-force the secrets.
  */
 export function hashOf({ table }: TomlFile): string {
   const plain = Object.entries(table)
@@ -128,12 +128,12 @@ export async function readTextFile(path: string, signal: AbortSignal): Promise<s
   let bytes: Buffer;
   try {
     bytes = await runWithDeadline(`reading ${path}`, FILE_TIMEOUT, signal, async (inner) => {
-      await refuseEndless(path);
+      await refuseSpecialFile(path);
       return await readFile(path, { signal: inner });
     });
   } catch (error) {
     if (signal.aborted) throw error;
-    throw new PgcmError('usage', `${path}: cannot be read: ${reason(error)}`, { cause: error });
+    throw new PgcmError('usage', `${path}: cannot be read: ${plainReason(error)}`, { cause: error });
   }
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
@@ -147,7 +147,7 @@ export async function readTextFile(path: string, signal: AbortSignal): Promise<s
  * the pipe. Until then, not even process.exit can end pgcm. Reading /dev/zero fills the memory. A pipe from the shell's
  * process substitution, `<(command)`, is allowed, because it is already open.
  */
-async function refuseEndless(path: string): Promise<void> {
+async function refuseSpecialFile(path: string): Promise<void> {
   const found = await stat(path);
   const fromShell = found.isFIFO() && /^\/(dev|proc)\//.test(path);
   if (found.isFile() || fromShell || path === '/dev/null') return;
@@ -163,6 +163,6 @@ export async function isWorldReadable(path: string): Promise<boolean> {
  * Removes the error code and the path from an error such as `ENOENT: no such file or directory, open '/x'`. The caller
  * puts the path in front of the result.
  */
-function reason(error: unknown): string {
+function plainReason(error: unknown): string {
   return describeError(error).replace(/^E[A-Z]+: (.*?), \w+( '.*')?$/, '$1');
 }

@@ -33,7 +33,7 @@ const right = <T>(value: T): Reading<T> => ({ ok: true, value });
 const wrong = (why: string): { readonly ok: false; readonly why: string } => ({ ok: false, why });
 
 /** The longest allowed duration. setTimeout fires immediately if the delay exceeds 2^31-1 ms (about 24.8 days). */
-const LONGEST: Milliseconds = 24 * 24 * 3_600_000;
+const MAX_DURATION: Milliseconds = 24 * 24 * 3_600_000;
 
 /** A number of bytes, written as in postgresql.conf: `16MB`. */
 export function size(): Kind<number> {
@@ -62,7 +62,9 @@ function textKind<T>(
     list: false,
     read,
     readToml: (value) =>
-      typeof value === 'string' ? read(value) : wrong(`expected text between quotes, found ${nature(value)}`),
+      typeof value === 'string'
+        ? read(value)
+        : wrong(`expected text between quotes, found ${typeName(value)}`),
     toToml: (value) => tomlString(toText(value)),
     toText,
     ...more,
@@ -88,8 +90,8 @@ export function path(empty: 'allowed' | 'refused'): Kind<string> {
 }
 
 /**
- * A secret that is sent in a request header, such as api-token. A short secret is refused, because it could be guessed.
- * An empty string means that there is no secret.
+ * A secret, such as api-token, that is sent in a request header. A short secret is refused, because it could be
+ * guessed. An empty string means that there is no secret.
  */
 export function token(shortest: number): Kind<string> {
   const base = secret();
@@ -134,22 +136,22 @@ export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Millisec
     }
     if (ms === 0 && zero === 'allowed') return right(ms);
     if (ms < 1) return wrong(`${quote(value)} is too short: the shortest duration is 1ms`);
-    if (ms > LONGEST)
-      return wrong(`${quote(value)} is too long: the longest duration is ${formatDuration(LONGEST)}`);
+    if (ms > MAX_DURATION)
+      return wrong(`${quote(value)} is too long: the longest duration is ${formatDuration(MAX_DURATION)}`);
     return right(ms);
   };
   return textKind('DURATION', read, formatDuration, {
     readToml: (value) => {
       if (typeof value === 'string') return read(value);
-      // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. pgcm refuses such a
-      // number, because the administrator probably meant seconds.
+      // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. The administrator
+      // probably means seconds, so pgcm refuses a number without a unit.
       if (typeof value === 'number') return wrong(`${value} has no unit, did you mean "${value}s"?`);
-      return wrong(`expected a duration between quotes, found ${nature(value)}`);
+      return wrong(`expected a duration between quotes, found ${typeName(value)}`);
     },
   });
 }
 
-/** A duration, 0, or the given word. */
+/** Accepts a duration (0 is allowed), or the keyword `word`. */
 export function durationOr<const W extends string>(word: W): Kind<Milliseconds | W> {
   const base = duration('allowed');
   const toText = (value: Milliseconds | W): string =>
@@ -175,7 +177,7 @@ export function integer(min: number, max: number, label = 'NUMBER'): Kind<number
   return textKind<number>(label, read, String, {
     readToml: (value) => {
       if (typeof value === 'number') return check(value, String(value));
-      return typeof value === 'string' ? read(value) : wrong(`expected a number, found ${nature(value)}`);
+      return typeof value === 'string' ? read(value) : wrong(`expected a number, found ${typeName(value)}`);
     },
     toToml: String,
   });
@@ -193,7 +195,7 @@ export function boolean(): Kind<boolean> {
       if (typeof value === 'boolean') return right(value);
       return typeof value === 'string'
         ? read(value)
-        : wrong(`expected true or false, found ${nature(value)}`);
+        : wrong(`expected true or false, found ${typeName(value)}`);
     },
     toToml: String,
   });
@@ -216,8 +218,8 @@ interface ListRules {
 }
 
 /**
- * Several values of the same type. Flags and environment variables separate the values by spaces or commas. In TOML,
- * the values can be an array, a space- or comma-separated string, or a single value.
+ * A list of values of the same type. In a flag or an environment variable, spaces or commas separate the values. TOML
+ * accepts three forms: an array, a single value, or a string in which spaces or commas separate the values.
  */
 export function list<T>(
   element: Kind<T>,
@@ -253,7 +255,10 @@ export function list<T>(
   };
 }
 
-/** A TOML string. TOML has the same escapes as JSON, but DEL must be escaped as well. */
+/**
+ * Formats `value` as a TOML string. TOML has the same escapes as JSON, but also requires an escape for the control
+ * character DEL (0x7f).
+ */
 export function tomlString(value: string): string {
   return JSON.stringify(value).replaceAll('\u007f', '\\u007f');
 }
@@ -262,7 +267,7 @@ export function tomlString(value: string): string {
  * Describes the type of a wrong TOML value. The value itself is not shown, because it could be a password that was
  * assigned to the wrong option.
  */
-function nature(value: unknown): string {
+function typeName(value: unknown): string {
   if (Array.isArray(value)) return 'an array';
   if (value instanceof Date) return 'a date';
   return typeof value === 'object' ? 'a table' : `a ${typeof value}`;

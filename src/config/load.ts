@@ -34,15 +34,13 @@ export class UsageError extends PgcmError {
 
 export interface LoadRequest {
   /**
-   * The command whose options to load. `pgcm show-config` passes undefined. Then loadConfig accepts the options of all
-   * commands, and does not read the password files.
+   * loadConfig loads the options of this command. `pgcm show-config` passes undefined. With undefined, loadConfig
+   * accepts the options of all commands, and does not read the password files.
    */
   readonly command: CommandName | undefined;
   readonly flags: Flags;
   readonly env: Environment;
-  /**
-   * Errors that the caller found while parsing the command line. loadConfig reports them along with any that it finds.
-   */
+  /** Errors that the caller found in the command line. loadConfig adds its own errors, and reports them all. */
   readonly problems: readonly string[];
   readonly signal: AbortSignal;
 }
@@ -73,16 +71,16 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   const suspect = new Set(wrong.map(({ name }) => name));
   problems.push(...bothGiven(values, origins));
   const config = values as Config;
-  const holds = (relation: (typeof relations)[number]): string[] => {
+  const violationsOf = (relation: (typeof relations)[number]): string[] => {
     if (relation.between.some((name) => suspect.has(name) || !uses(command, name))) return [];
     if (relation.onlyToRun === true && command === undefined) return [];
     const why = relation.check(config);
     return why === undefined ? [] : [why];
   };
-  problems.push(...relations.flatMap(holds));
-  warnings.push(...oddities.flatMap(holds), ...withoutEffect(origins));
-  // Read the password files last, because this fills in the password options. The checks above must see only the
-  // options that the administrator has set.
+  problems.push(...relations.flatMap(violationsOf));
+  warnings.push(...oddities.flatMap(violationsOf), ...withoutEffect(origins));
+  // Read the password files last. useFiles() copies each password into its option, but the checks above must see only
+  // the options that the administrator has set.
   if (command !== undefined) {
     const found = await useFiles({ values, origins }, command, signal);
     problems.push(...found.problems);
@@ -99,8 +97,8 @@ interface Merged {
 }
 
 /**
- * Merges the values from the file, the environment and the flags. For each option, the last value wins. Invalid values
- * are reported even if they are overridden.
+ * Merges the values from the file, the environment and the flags, in this order. For each option, the last value wins.
+ * An invalid value is reported even if a later value overrides it.
  */
 function merge(candidates: readonly Candidate[]): Merged {
   const values: Record<string, unknown> = {};
@@ -149,7 +147,7 @@ function withoutEffect(origins: ReadonlyMap<OptionName, Origin>): readonly strin
 }
 
 /** The default config file. `pgcm init` writes it. */
-const USUAL_FILE = '/etc/pgcm/config.toml';
+const DEFAULT_FILE = '/etc/pgcm/config.toml';
 
 /**
  * Reads the config file (option `config-file`). If the file is unreadable, returns the error instead of throwing, so
@@ -160,7 +158,7 @@ async function readFile(
   signal: AbortSignal,
 ): Promise<{ readonly source: Source; readonly read: Loaded['file'] }> {
   const empty: Source = { candidates: [], problems: [], warnings: [] };
-  const [path = existsSync(USUAL_FILE) ? USUAL_FILE : ''] = named
+  const [path = existsSync(DEFAULT_FILE) ? DEFAULT_FILE : ''] = named
     .flatMap((source) => source.candidates)
     .filter(({ name }) => name === 'config-file')
     .flatMap(({ reading }) => (reading.ok ? [reading.value] : []));

@@ -5,7 +5,7 @@ import { text, type Kind, type Reading } from './kinds.js';
 import type { CommandName } from './options.js';
 
 /** Creates an option type (`Kind`) for an address, a network or a URL. The value is validated, but not normalised. */
-function place(label: string, refusal: (value: string) => string | undefined): Kind<string> {
+function addressKind(label: string, refusal: (value: string) => string | undefined): Kind<string> {
   const base = text({ empty: 'refused' }, label);
   const read = (value: string): Reading<string> => {
     const reading = base.read(value);
@@ -22,7 +22,7 @@ function place(label: string, refusal: (value: string) => string | undefined): K
 
 /** A host and a port, such as `pg01:8080`, `10.0.0.1:8080` or `[2001:db8::1]:8080`. */
 export function hostPort(): Kind<string> {
-  return place('HOST:PORT', (value) => refusedHostPort(value, { host: 'needed', lowestPort: 1 }));
+  return addressKind('HOST:PORT', (value) => refusedHostPort(value, { host: 'needed', lowestPort: 1 }));
 }
 
 /**
@@ -30,7 +30,7 @@ export function hostPort(): Kind<string> {
  * port 0 the kernel chooses a port.
  */
 export function bindAddress(): Kind<string> {
-  return place('[HOST]:PORT', (value) => refusedHostPort(value, { host: 'optional', lowestPort: 0 }));
+  return addressKind('[HOST]:PORT', (value) => refusedHostPort(value, { host: 'optional', lowestPort: 0 }));
 }
 
 /**
@@ -38,7 +38,7 @@ export function bindAddress(): Kind<string> {
  * means all addresses of this machine. With port 0 the kernel chooses a port.
  */
 export function httpAddress(): Kind<string> {
-  return place('HOST[:PORT]|off', (value) => {
+  return addressKind('HOST[:PORT]|off', (value) => {
     if (value === 'off' || isIPv6(value)) return undefined;
     const withPort = /:[^\]]*$/.test(value) ? value : `${value}:0`;
     return refusedHostPort(withPort, { host: 'optional', lowestPort: 0 });
@@ -72,14 +72,14 @@ function refusedHostPort(value: string, { host, lowestPort }: HostPortRules): st
 
 /** The URL of an etcd server, such as `https://etcd1:2379`. Without a scheme, http is used. */
 export function etcdEndpoint(): Kind<string> {
-  return place('URL', (value) =>
+  return addressKind('URL', (value) =>
     refusedUrl(/^[a-z][a-z0-9+.-]*:\/\//i.test(value) ? value : `http://${value}`, value, 'etcd', 2_379),
   );
 }
 
 /** A URL with an explicit port, such as `http://10.0.0.1:8008`. */
 export function patroniUrl(): Kind<string> {
-  return place('URL', (value) => {
+  return addressKind('URL', (value) => {
     const why = refusedUrl(value, value, 'patroni', 8_008);
     if (why !== undefined || /:\d+\/?$/.test(value)) return why;
     return `${quote(value)} has no port: write ${value.replace(/\/$/, '')}:8008`;
@@ -100,7 +100,7 @@ function refusedUrl(url: string, value: string, whose: string, usualPort: number
 
 /** A network such as `10.0.0.0/24` or `2001:db8::/64`, or a single IP address. */
 export function network(): Kind<string> {
-  return place('NETWORK', (value) => {
+  return addressKind('NETWORK', (value) => {
     try {
       allowedBy([value]);
       return undefined;
@@ -110,9 +110,9 @@ export function network(): Kind<string> {
   });
 }
 
-/** `pg01=10.0.0.1`: the name of a node in the cluster manager, and the IP address of its PostgreSQL. */
+/** A pair such as `pg01=10.0.0.1`: the cluster manager's name for a node, and the IP address of PostgreSQL there. */
 export function memberAddress(): Kind<string> {
-  return place('NAME=ADDRESS', (value) => {
+  return addressKind('NAME=ADDRESS', (value) => {
     const [, name, address] = /^([^=]*)=(.*)$/.exec(value) ?? [];
     if (name === undefined || address === undefined) return `${quote(value)} is not NAME=ADDRESS`;
     if (!/^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(name)) {
@@ -154,7 +154,10 @@ export interface HttpPlace {
   readonly port: number;
 }
 
-/** The default ports differ, so that `pgcm supervise` and `pgcm proxy` can share a host and a configuration file. */
+/**
+ * The default HTTP ports. They differ, so that `pgcm supervise` and `pgcm proxy` can run on the same host with the same
+ * configuration file.
+ */
 const PORTS = { supervise: 8_632, proxy: 8_633 } as const satisfies Partial<Record<CommandName, number>>;
 
 /** Splits a valid value of the option `http-address` into host and port. Returns undefined for `off`. */

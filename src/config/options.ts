@@ -55,8 +55,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly kind: Kind<T>;
   readonly default: T;
   /**
-   * The name of another option. If this option is not set, it takes the value of that other option. Exception: if the
-   * other option is 0, this option keeps its default.
+   * The option to copy the value from, if the administrator did not set a value. A value of 0 is not copied: in that
+   * case, `default` applies.
    */
   readonly follows?: string;
   readonly commands: readonly C[];
@@ -64,7 +64,7 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly explain: string;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
-  /** Only for options that name a password file: the option that gets the first line of the file as its value. */
+  /** Only for a password-file option: the name of the password option. Its value is the first line of the file. */
   readonly secretFor?: string;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;
@@ -159,7 +159,8 @@ export const options = {
     commands: ['init'],
     explain:
       'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes ' +
-      'over this database with its data, settings and clients. If not set, pgcm creates a new database.',
+      'control of this database, and keeps its data, settings and clients. If not set, pgcm creates a new ' +
+      'database.',
   }),
 
   // etcd
@@ -182,9 +183,9 @@ export const options = {
     default: 3_000,
     commands: usingEtcd,
     explain:
-      'How long a request to etcd may take. supervise and proxy retry failed requests, and clients do not ' +
-      'notice these failures. If a request fails before pgcm failover has moved the primary, the switchover ' +
-      'is undone, and clients continue on the old primary.',
+      'How long a request to etcd may take. pgcm supervise and pgcm proxy retry failed requests, and ' +
+      'clients do not notice these failures. If a request of pgcm failover fails before the primary has ' +
+      'moved, the switchover is undone. Clients then continue on the old primary.',
   }),
   'etcd-dial-timeout': option({
     kind: duration(),
@@ -200,25 +201,25 @@ export const options = {
     commands: usingEtcd,
     explain:
       'After this time without traffic, pgcm sends a keepalive ping to etcd. If an etcd member stops ' +
-      'answering, pgcm may be slow to notice a new primary and send clients there. The delay is at most ' +
-      'this time plus etcd-keep-alive-timeout. Do not set this option lower than --grpc-keepalive-min-time ' +
-      'in etcd (5s by default). Otherwise etcd closes the connections of pgcm.',
+      'answering, pgcm may notice a new primary late, and clients reach the new primary late. The delay ' +
+      'is at most this time plus etcd-keep-alive-timeout. Do not set this option lower than the etcd ' +
+      'setting --grpc-keepalive-min-time (5s by default). Otherwise etcd closes the connections of pgcm.',
   }),
   'etcd-keep-alive-timeout': option({
     kind: duration(),
     default: 5_000,
     commands: usingEtcd,
     explain:
-      'How long etcd may take to answer a keepalive ping. After this time, pgcm closes the connection ' +
-      'and tries another etcd member. The description of etcd-keep-alive-time says what clients notice.',
+      'How long etcd may take to answer a keepalive ping. After this time, pgcm closes the connection and ' +
+      'tries another etcd member. For the effect on clients, see etcd-keep-alive-time.',
   }),
   'etcd-postgres-master-key': option({
     kind: text({ empty: 'refused' }, 'KEY'),
     default: '/master',
     commands: usingEtcd,
     explain:
-      'The key in etcd that holds the IP address of the primary. It is also the key prefix of the lock ' +
-      'that prevents concurrent switchovers.',
+      'The key in etcd that holds the IP address of the primary. The lock that prevents concurrent ' +
+      'switchovers uses this key as its prefix.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
@@ -299,30 +300,30 @@ export const options = {
     default: '',
     commands: ['proxy'],
     explain:
-      'auth_file of PgBouncer. If set, pgcm fills this file with pgbouncer-user and with the application ' +
-      'roles from PostgreSQL. Clients can then log in to PgBouncer with their PostgreSQL credentials. Needs ' +
-      'probe-user, and the function pgcm.clients() in probe-database. pgcm init creates both. If not set, ' +
-      'you maintain the file.',
+      'auth_file of PgBouncer. If this option is set, pgcm fills the file with pgbouncer-user and with ' +
+      'the application roles from PostgreSQL. Clients can then log in to PgBouncer with their PostgreSQL ' +
+      'credentials. This needs probe-user, and the function pgcm.clients() in probe-database. pgcm init ' +
+      'creates that user and that function. If this option is not set, you maintain the file yourself.',
   }),
   'max-replica-lag': option({
     kind: size(),
     default: 16 * 1_024 ** 2,
     commands: [...daemons, 'show-uri'],
     explain:
-      'The maximum lag of a standby that serves read-only clients. Configuration templates get these ' +
-      'standbys in the variable Replicas. The lag is the WAL that the standby has not flushed yet. A ' +
-      'standby that exceeds the limit is left out until its lag drops to half of the limit. pgcm publishes ' +
-      'a lag below 1 MB as 0, and rounds a larger lag up to a power of two. The HTTP health checks that ' +
-      'supervise serves for standbys also use this limit, but compare it with the replay lag. A health ' +
-      'check can set another limit with ?lag= in its URL.',
+      'The maximum lag of a standby that serves read-only clients. The lag is the WAL that the standby ' +
+      'has not flushed yet. In configuration templates, the variable Replicas lists the standbys within ' +
+      'this limit. A standby that exceeds the limit is removed from Replicas until its lag drops to half ' +
+      'of the limit. pgcm publishes a lag below 1 MB as 0, and rounds a larger lag up to a power of two. ' +
+      'The HTTP health checks for standbys (served by pgcm supervise) apply the same limit to the replay ' +
+      'lag. To override the limit for one health check, add ?lag= to its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
     default: 'none',
     commands: ['proxy', 'show-uri'],
     explain:
-      'What the template variable Replicas contains while no standby is healthy. With none, it is empty, ' +
-      'and the template decides what happens. With primary, it contains the primary.',
+      'What the template variable Replicas contains while no standby is healthy. With "none", Replicas is ' +
+      'empty, and the template decides what happens. With "primary", Replicas contains the primary.',
   }),
   'pgbouncer-timeout': option({
     kind: duration(),
@@ -364,18 +365,19 @@ export const options = {
     default: ':8080',
     commands: ['supervise'],
     explain:
-      'Where the failover API listens. Its callers can pause clients and move the primary. If other ' +
-      'hosts can reach this address, supervise starts only with api-token, api-tls-* or api-insecure.',
+      'Where the failover API listens. Callers of this API can pause clients and move the primary. If ' +
+      'other hosts can reach this address, you must set api-token, api-tls-* or api-insecure. Otherwise, ' +
+      'pgcm supervise does not start.',
   }),
   'api-token': option({
     kind: token(16),
     default: '',
     commands: api,
     explain:
-      'A secret that callers of the failover API must send. Use the same value on all Postgres nodes, ' +
-      'and wherever failover, status and cleanup run. Without api-tls-*, the secret is sent ' +
-      'unencrypted. Every user of this machine can read a secret that is given as a flag. Use ' +
-      'api-token-file instead.',
+      'A secret that callers of the failover API must send. Use the same value on all Postgres nodes, and ' +
+      'on every host where you run pgcm failover, pgcm status or pgcm cleanup. Without api-tls-*, the ' +
+      'secret is sent unencrypted. Every user of this machine can read a secret that is given as a flag. ' +
+      'Use api-token-file instead.',
   }),
   'api-token-file': passwordFile('api-token', api),
   'api-insecure': option({
@@ -383,9 +385,9 @@ export const options = {
     default: false,
     commands: ['supervise'],
     explain:
-      'Allows supervise to start with an unprotected failover API that other hosts can reach. The failover ' +
-      'command of pgsql-cluster-manager (the predecessor of pgcm) needs this, because it supports neither ' +
-      'tokens nor TLS.',
+      'Allows supervise to start with an unprotected failover API that other hosts can reach. You need ' +
+      'this option if you still use the failover command of pgsql-cluster-manager, the predecessor of ' +
+      'pgcm. That command supports neither tokens nor TLS.',
   }),
   'api-tls-ca': pemFile(
     'certificate',
@@ -404,9 +406,9 @@ export const options = {
     default: [],
     commands: ['supervise'],
     explain:
-      'Only with api-tls-*: the client certificates that have full access to the failover API. Identify a ' +
-      'certificate by its common name, or by a host name or address for which it is valid. The value * ' +
-      'allows every certificate signed by api-tls-ca.',
+      'Only with api-tls-*: the client certificates that have full access to the failover API. For each ' +
+      'certificate, list its common name, or a host name or address for which the certificate is valid. ' +
+      'The value * allows every certificate signed by api-tls-ca.',
   }),
   'api-readers': option({
     kind: list(text({ empty: 'refused' }, 'NAME'), { distinct: true, empty: 'allowed' }),
@@ -421,9 +423,9 @@ export const options = {
     default: '127.0.0.1',
     commands: daemons,
     explain:
-      'Where health checks and metrics are served over HTTP, without authentication. The value off disables ' +
-      'them. If no port is given, supervise uses 8632 and proxy uses 8633, so that both daemons can share a ' +
-      'configuration file.',
+      'Where health checks and metrics are served over HTTP, without authentication. The value "off" ' +
+      'disables health checks and metrics. If you give no port, pgcm supervise uses 8632 and pgcm proxy ' +
+      'uses 8633. The two daemons can therefore share one configuration file.',
   }),
 
   // The cluster manager and PostgreSQL
@@ -432,17 +434,18 @@ export const options = {
     default: 'pacemaker',
     commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status'],
     explain:
-      'The program that decides which member is the primary. pacemaker: supervise runs on each Postgres ' +
-      'node. patroni: supervise can run on any host, and uses the REST API of Patroni (docs/patroni.md). ' +
-      'native: supervise runs PostgreSQL itself, and needs no separate cluster manager (docs/native.md).',
+      'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
+      'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
+      'Patroni (docs/patroni.md). With "native", pgcm supervise runs PostgreSQL itself, and needs no ' +
+      'separate cluster manager (docs/native.md).',
   }),
   'pacemaker-agent': option({
     kind: choice('stock', 'pgcm'),
     default: 'stock',
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. Use stock for ' +
-      'ocf:heartbeat:pgsql, and pgcm for ocf:pgcm:postgresql. With the latter, supervise runs PostgreSQL ' +
+      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. "stock" means ' +
+      'ocf:heartbeat:pgsql. "pgcm" means ocf:pgcm:postgresql. With "pgcm", pgcm supervise runs PostgreSQL ' +
       '(docs/agent.md).',
   }),
   'agent-socket': option({
@@ -450,8 +453,9 @@ export const options = {
     default: '/run/pgcm-agent/socket',
     commands: ['supervise', 'cluster-config'],
     explain:
-      'Only with pacemaker-agent = "pgcm": the unix socket on which supervise answers the resource agent. Only ' +
-      "root and PostgreSQL's user may have access to its folder.",
+      'Only with pacemaker-agent = "pgcm": the unix socket on which supervise answers the resource agent. ' +
+      'The folder of the socket must be accessible only to root and to the system user that runs ' +
+      'PostgreSQL.',
   }),
   'member-name': option({
     kind: text({ empty: 'allowed' }),
@@ -474,9 +478,9 @@ export const options = {
     default: 500,
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "native": after this time without a sign of life, the host of the ' +
-      'primary counts as lost, and a standby is promoted. After a false alarm, clients wait for a moment, ' +
-      'but no commit is lost.',
+      'Only with cluster-manager = "native": how long the host of the primary may be silent. After this ' +
+      'time, the host counts as lost, and pgcm promotes a standby. If the host was in fact still running, ' +
+      'clients wait for a moment, but no commit is lost.',
   }),
   'hang-timeout': option({
     kind: duration(),
@@ -518,7 +522,8 @@ export const options = {
   'patroni-tls-ca': pemFile(
     'certificate',
     ['supervise'],
-    'The CA certificate for the REST API of Patroni, in PEM format. If not set, the CAs of Node.js are used.',
+    'The CA certificate for the REST API of Patroni, in PEM format. If not set, pgcm trusts the default ' +
+      'CAs of Node.js.',
   ),
   'patroni-tls-cert': pemFile(
     'certificate',
@@ -536,9 +541,9 @@ export const options = {
     default: 1_000,
     commands: ['supervise'],
     explain:
-      'How often each member of Patroni is asked whether it is the primary. While the primary is lost, pgcm ' +
-      'asks more often. pgcm might not notice a new primary until the next poll. Until then, clients are ' +
-      'not sent to the new primary.',
+      'How often pgcm asks each Patroni member whether that member is the primary. While the primary is ' +
+      'lost, pgcm asks more often. pgcm might not notice a new primary until the next poll. Until then, ' +
+      'clients are not sent to the new primary.',
   }),
   'patroni-timeout': option({
     kind: duration(),
@@ -546,8 +551,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'How long a request to the REST API of Patroni may take. A member that takes longer counts as not ' +
-      'reachable. Clients stay on the primary that they use now until another member is confirmed as the ' +
-      'primary.',
+      'reachable. Clients stay on the last known primary until pgcm has confirmed that another member is ' +
+      'the primary.',
   }),
   'pacemaker-resource': option({
     kind: text({ empty: 'refused' }),
@@ -592,7 +597,7 @@ export const options = {
     kind: path('refused'),
     default: '/var/run/postgresql',
     commands: ['supervise', 'create', 'adopt'],
-    explain: 'The socket folder of the local PostgreSQL, or a host name.',
+    explain: 'The socket folder of the local PostgreSQL. To connect over TCP, give a host name instead.',
   }),
   'postgres-port': option({
     kind: port(),
@@ -619,8 +624,9 @@ export const options = {
     default: 2_000,
     commands: [...native, 'adopt'],
     explain:
-      'How long the local PostgreSQL may take to answer a query of pgcm. During a switchover, clients stay ' +
-      'paused until one of these queries confirms that the new primary accepts writes.',
+      'How long the local PostgreSQL may take to answer a query of pgcm. During a switchover, pgcm ' +
+      'queries the new primary to confirm that it accepts writes. Clients stay paused until pgcm has this ' +
+      'confirmation.',
   }),
   'postgres-tls': option({
     kind: choice('disable', 'require', 'verify-ca', 'verify-full'),
@@ -630,8 +636,8 @@ export const options = {
       'Whether TCP connections to PostgreSQL are encrypted, and how the server is verified. The values ' +
       'mean the same as sslmode in libpq. pgcm connects over TCP when a proxy checks the primary, and ' +
       'when a node queries the new primary after a switchover. For verify-full, the certificate must ' +
-      'contain the IP address of the server. Without TLS, pgcm does not send a password to a server that ' +
-      'asks for the password in clear text.',
+      'contain the IP address of the server. If a server asks for a clear-text password over TCP without ' +
+      'TLS, pgcm refuses to send the password.',
   }),
   'postgres-tls-ca': pemFile(
     'certificate',
@@ -643,9 +649,9 @@ export const options = {
     default: 'postgres',
     commands: native,
     explain:
-      'Only if pgcm runs PostgreSQL: the user with which pgcm keeps synchronous_standby_names up ' +
-      'to date on the local PostgreSQL. This user connects to the database postgres. Use a ' +
-      'superuser, because pgcm also promotes PostgreSQL and changes its settings with this user.',
+      'Only if pgcm runs PostgreSQL: the role that pgcm uses to update synchronous_standby_names on the ' +
+      'local PostgreSQL. This role connects to the database postgres. Use a superuser, because pgcm also ' +
+      'uses this role to promote PostgreSQL and to change settings.',
   }),
   'replication-password': passwordOf('replication-user', native),
   'replication-password-file': passwordFile('replication-password', native),
@@ -664,18 +670,19 @@ export const options = {
     default: 'async',
     commands: ['supervise'],
     explain:
-      'Only if pgcm runs PostgreSQL: what happens when no standby is available to confirm commits. async: ' +
-      'pgcm records in etcd that no standby may be promoted, and then the primary continues alone. strict: ' +
-      'clients wait until a standby is back.',
+      'Only if pgcm runs PostgreSQL: what happens when no standby is available to confirm commits. With ' +
+      '"async", pgcm records in etcd that no standby may be promoted, and then the primary continues ' +
+      'alone. With "strict", clients wait until a standby is back.',
   }),
   'postgres-data-dir': option({
     kind: path('allowed'),
     default: '',
     commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config'],
     explain:
-      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. ' +
-      'Otherwise, it defaults to the directory that PostgreSQL or the cluster manager reports, and ' +
-      'supervise uses it only to check pg_control before an old primary rejoins.',
+      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
+      'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
+      'reports. In that case, pgcm supervise needs the directory only to check pg_control before an old ' +
+      'primary rejoins.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -688,9 +695,9 @@ export const options = {
     default: '/var/lib/pgcm',
     commands: ['supervise', 'create', 'adopt'],
     explain:
-      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm, for example the newest ' +
-      'entitlement record that this member has seen. The folder must survive a reboot, and must be outside ' +
-      'the data directory.',
+      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, this ' +
+      'member stores there the newest entitlement record (the list of members that may be promoted) that ' +
+      'it has seen. The folder must survive a reboot, and must be outside the data directory.',
   }),
 
   // Setting up and maintaining a cluster
@@ -699,9 +706,9 @@ export const options = {
     default: '',
     commands: ['adopt', 'remove'],
     explain:
-      'pgcm adopt: the node on which the command runs. Afterwards, only this node may be promoted. pgcm ' +
-      'remove: the lost host to remove from the cluster. Pass the name as a positional argument: pgcm ' +
-      'adopt NODE.',
+      'For pgcm adopt: the name of the node on which you run the command. After pgcm adopt, only this ' +
+      'node may be promoted. For pgcm remove: the name of the lost host that you want to remove from the ' +
+      'cluster. Pass the name as a positional argument: pgcm adopt NODE.',
   }),
   'cluster-tool': option({
     kind: choice('crm', 'pcs'),
@@ -716,8 +723,8 @@ export const options = {
     default: [],
     commands: ['supervise', 'cluster-config'],
     explain:
-      'All members as NAME=ADDRESS: the name of the node in Pacemaker, and the IP address on which its ' +
-      'PostgreSQL listens.',
+      'All members, each as NAME=ADDRESS. NAME is the name of the node in Pacemaker. ADDRESS is the IP ' +
+      'address on which PostgreSQL listens on that node.',
   }),
   'postgres-config-file': option({
     kind: path('allowed'),
@@ -725,8 +732,8 @@ export const options = {
     commands: native,
     explain:
       'The path of postgresql.conf, if this file is outside of the data directory. If not set, PostgreSQL ' +
-      'uses the file in the data directory, and pgcm preserves that file when it runs pg_basebackup or ' +
-      'pg_rewind.',
+      'uses the postgresql.conf in the data directory. When pgcm runs pg_basebackup or pg_rewind, pgcm ' +
+      'preserves that file.',
   }),
   'postgres-log-file': option({
     kind: path('allowed'),
@@ -766,34 +773,34 @@ export const options = {
     default: '',
     commands: ['cluster-config'],
     obsolete: 'supervise logs in to etcd for the agent, with etcd-user',
-    explain: 'Has no effect. supervise logs in to etcd for the agent, with etcd-user.',
+    explain: 'Has no effect. pgcm supervise logs in to etcd as etcd-user, on behalf of the resource agent.',
   }),
   'agent-rebuild': option({
     kind: boolean(),
     default: false,
     commands: ['cluster-config'],
     explain:
-      'Allows pgcm to replace the data of a member with a copy from the primary if pg_rewind cannot repair ' +
-      'the member. If not set, such a member does not start, and the log shows the command that allows the ' +
-      'copy.',
+      'Allows pgcm to rebuild a member that pg_rewind cannot repair. A rebuild replaces the data of the ' +
+      'member with a copy from the primary. Without this option, the member does not start, and the log ' +
+      'shows the command that allows the rebuild.',
   }),
   'agent-start-timeout': option({
     kind: duration(),
     default: 120_000,
     commands: ['cluster-config'],
     explain:
-      'How long Pacemaker waits for the start action of the agent. This action ends after 20 s at the ' +
-      'latest, even if the member is still copying data from the primary. Pacemaker does not promote a ' +
-      'member while a start action is running. If there is no primary, a slow start therefore keeps ' +
-      'clients waiting.',
+      'How long Pacemaker waits for the start action of the resource agent. The agent itself ends this ' +
+      'action after at most 20 s, even if the member is still copying data from the primary. Pacemaker ' +
+      'does not promote a member while a start action is running. If there is no primary, a slow start ' +
+      'therefore keeps clients waiting.',
   }),
   'no-fencing': option({
     kind: boolean(),
     default: false,
     commands: ['cluster-config'],
     explain:
-      'Prints a configuration for a cluster without fencing. If a member fails to stop, Pacemaker does not ' +
-      'fence the member, but blocks the resource until an administrator acts. Also set ' +
+      'Prints a configuration for a cluster without fencing. If a member fails to stop, Pacemaker does ' +
+      'not fence the member, but blocks the resource until an administrator acts. You must also set ' +
       'stonith-enabled=false in Pacemaker, because pgcm does not change this property.',
   }),
 
@@ -811,17 +818,19 @@ export const options = {
     default: '/run/pgcm/proxy.sock',
     commands: daemons,
     explain:
-      'The unix socket between supervise and proxy on a Postgres node. supervise uses this socket to ' +
-      'pause and resume clients, because only the proxy controls PgBouncer.',
+      'The unix socket between supervise and proxy on a Postgres node. Only the proxy controls PgBouncer, ' +
+      'so pgcm supervise uses this socket to ask the proxy to pause and resume clients.',
   }),
   'probe-user': option({
     kind: text({ empty: 'allowed' }),
     default: '',
     commands: ['proxy'],
     explain:
-      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy only ' +
-      'begins a login, and does not complete it. Then the proxy cannot tell whether the primary accepts ' +
-      'writes. As a result, if pgcm failover dies during a pause, clients wait until pause-expiry.',
+      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy ' +
+      'only begins a login, and does not complete it. Then the proxy cannot tell whether the primary ' +
+      'accepts writes. This matters if pgcm failover dies during a pause. With probe-user, the proxy ends ' +
+      'the pause early if the primary accepts writes. Without probe-user, clients wait until ' +
+      'pause-expiry.',
   }),
   'probe-database': option({
     kind: text({ empty: 'refused' }),
@@ -844,8 +853,9 @@ export const options = {
     explain:
       'How often the proxy checks whether clients can use the primary. With probe-user, the check is a ' +
       'transaction that writes nothing. Without probe-user, the proxy starts a login, but does not ' +
-      'complete it. If the host of the primary stops answering, the next check fails, and the proxy holds ' +
-      'the clients. If the proxy sees a sign of trouble between two checks, it checks immediately.',
+      'complete it. If the host of the primary stops answering, the next check fails, and the proxy makes ' +
+      'clients wait (see hold-timeout). The proxy also checks immediately on a sign of trouble, for ' +
+      'example if clients wait while PgBouncer has no server connection.',
   }),
   'probe-keep-connection': option({
     kind: boolean(),
@@ -853,8 +863,8 @@ export const options = {
     commands: ['proxy'],
     explain:
       'Keeps the connection of probe-user open between checks, so that the proxy notices immediately when ' +
-      'the primary dies. Clients that lost their connection are then held when they reconnect, instead of ' +
-      'getting another error. Each proxy uses one of the max_connections of the primary.',
+      'the primary dies. Clients that reconnect then wait in PgBouncer, instead of getting a second ' +
+      'error. The open connection of each proxy counts towards max_connections on the primary.',
   }),
   'hold-timeout': option({
     kind: durationOr('auto'),
@@ -862,10 +872,11 @@ export const options = {
     commands: ['proxy'],
     explain:
       'How long clients wait, instead of getting errors, when the primary is lost. The wait ends as soon ' +
-      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, clients ' +
-      'get the errors of PgBouncer. 0: clients never wait. auto: the time that the cluster manager needs ' +
-      "to replace a lost primary. With Patroni, this time is Patroni's setting ttl plus 15s. If pgcm does " +
-      'not know how long the cluster manager needs, auto means 30s.',
+      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, ' +
+      'clients get errors from PgBouncer. With 0, clients never wait. With "auto", the timeout is the ' +
+      'time that the cluster manager needs to replace a lost primary. With Patroni, this time is the ' +
+      'Patroni setting ttl plus 15s. If pgcm does not know how long the cluster manager needs, "auto" ' +
+      'means 30s.',
   }),
   'destroy-sockets': option({
     kind: boolean(),
@@ -874,10 +885,10 @@ export const options = {
     explain:
       'Aborts statements that hang on a lost primary. The proxy does so after two unanswered checks in a ' +
       'row, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
-      'connections from this host to probe-port on the lost primary. ss --kill needs the capability ' +
-      'CAP_NET_ADMIN. Without this capability, or if PgBouncer connects to a port other than probe-port, ' +
-      'the tcp_* settings in the PgBouncer template end the hanging statements. With the template that ' +
-      'comes with pgcm, this takes 3 seconds.',
+      'connections from this host to probe-port on the lost primary. This works only if the proxy has the ' +
+      'capability CAP_NET_ADMIN, and PgBouncer connects to probe-port. Otherwise, statements hang until ' +
+      'the tcp_* timeouts in the PgBouncer template expire. With the template that comes with pgcm, they ' +
+      'expire after 3 seconds.',
   }),
 
   // Commands for administrators
@@ -887,9 +898,9 @@ export const options = {
     commands: ['failover', 'cleanup', 'status'],
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
-      'the Postgres nodes. pgcm does not check a node that is missing from this list. The clients of such a ' +
-      'node are paused only if it runs pgcm proxy. With cluster-manager = "native", you need not set this ' +
-      'option, because pgcm uses the list of members in etcd.',
+      'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. Clients ' +
+      'that use the PgBouncer on that node are paused only if pgcm proxy runs there. With cluster-manager ' +
+      '= "native", you need not set this option, because pgcm uses the list of members in etcd.',
   }),
   'health-check-timeout': option({
     kind: duration(),
@@ -921,9 +932,10 @@ export const options = {
     commands: ['failover'],
     explain:
       'The longest time that a switchover can keep clients paused. After this time, the pause ends, even ' +
-      'if the failover command has died. If there is still no new primary, statements fail. Keep the value ' +
-      'below both the client timeouts and query_wait_timeout of PgBouncer (120s). Otherwise, clients can ' +
-      'get errors before the pause ends. 0 means no limit, and needs allow-endless-pause.',
+      'if the failover command has died. If there is still no new primary, statements fail. Keep the ' +
+      "value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
+      'Otherwise, clients can get errors before the pause ends. 0 means no limit, and needs ' +
+      'allow-endless-pause.',
   }),
   'allow-endless-pause': option({
     kind: boolean(),
@@ -949,9 +961,9 @@ export const options = {
     commands: ['failover'],
     explain:
       'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This ' +
-      'option limits the time for both checkpoints together. During this time, clients are not paused. ' +
-      'When this time is over, the switchover continues, even if a checkpoint is not complete. In that ' +
-      'case, the pause may last longer.',
+      'option limits the time for both checkpoints together. Clients are not paused during the ' +
+      'checkpoints. If the checkpoints do not finish in time, the switchover continues anyway, but the ' +
+      'pause may last longer.',
   }),
   'no-checkpoint': option({
     kind: boolean(),
@@ -999,17 +1011,17 @@ export const options = {
     default: false,
     commands: ['failover'],
     explain:
-      'Proceeds despite findings whose only risk is that clients wait or get errors. Findings that could ' +
-      'mean data loss or split brain cannot be overridden.',
+      'Proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
+      'never overrides a problem that could cause data loss or split brain.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),
     default: 0,
     commands: ['failover'],
     explain:
-      'Terminates transactions on the primary that have been open for longer than this, because the ' +
-      'pause would have to wait for them. pgcm logs each terminated transaction, and its client gets an ' +
-      'error. 0: pgcm terminates no transaction.',
+      'Terminates every transaction on the primary that has been open for longer than this time. ' +
+      'Otherwise, the pause would have to wait for these transactions. pgcm logs each terminated ' +
+      'transaction, and the affected client gets an error. With 0, pgcm terminates no transaction.',
   }),
   'max-lag': option({
     kind: size(),
@@ -1040,8 +1052,9 @@ export const options = {
     commands: ['show-uri'],
     explain:
       'Whether the URI connects to the primary or to a standby (replica). If no standby answers, ' +
-      'connections with a replica URI fail. With replica-fallback = "primary", they go to the primary ' +
-      'instead. libpq finds the right member through target_session_attrs, which is part of the URI.',
+      'connections with a replica URI fail by default. With replica-fallback = "primary", these ' +
+      'connections go to the primary instead. libpq finds the right member through target_session_attrs, ' +
+      'which is part of the URI.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),
@@ -1074,9 +1087,9 @@ export const options = {
     default: 20_000,
     commands: ['failover', 'cleanup'],
     explain:
-      'How long the cluster manager (of any kind, despite the option name) may take to accept a command. ' +
-      'The time to carry out the command does not count. During a switchover, clients stay paused while ' +
-      'pgcm waits for the answer.',
+      'How long the cluster manager may take to accept a command. The time to carry out the command does ' +
+      'not count. Despite its name, this option applies to every cluster manager. During a switchover, ' +
+      'clients stay paused while pgcm waits for the answer.',
   }),
 
   // This must be the last option. In a TOML file, all keys after an [[output]] header belong to that block.
@@ -1112,7 +1125,7 @@ export const optionNames = Object.keys(options) as readonly OptionName[];
 /** The options that have a flag and an environment variable. */
 export const flagNames = optionNames.filter((name) => declaration(name).onlyInFile !== true);
 
-/** Returns the declaration of an option, widened to a type that fits every option. */
+/** Returns the declaration of an option, with the general type `Option<unknown>`. */
 export function declaration(name: OptionName): Option<unknown> {
   return options[name];
 }

@@ -5,7 +5,7 @@ import { didYouMean, suggest } from './suggest.js';
 
 export interface Field<T> {
   readonly kind: Kind<T>;
-  /** If this is undefined, the key must be set. */
+  /** Undefined if the key has no default. Every `[[output]]` block must then set the key. */
   readonly default: { readonly value: T } | undefined;
   readonly explain: string;
 }
@@ -165,7 +165,7 @@ function command(placeholder: 'needed' | 'optional'): Kind<readonly string[]> {
     }
     if (parts.length > 0 && parts[0] === '') return wrong('the name of the program is empty');
     if (parts.length > 0 && placeholder === 'needed' && !parts.some((part) => part.includes('{file}'))) {
-      return wrong('{file} is missing, so the program would not check the new file');
+      return wrong('the command does not contain {file}, so it would not check the new file');
     }
     return { ok: true, value: parts };
   };

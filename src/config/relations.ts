@@ -3,8 +3,8 @@ import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
 
 /**
- * A consistency check on one or more options. It runs only if the current command supports all of them, and each value
- * is valid on its own.
+ * A consistency check on one or more options. The check runs only if the current command supports all of these
+ * options, and each of their values is valid on its own.
  */
 interface Relation {
   readonly between: readonly OptionName[];
@@ -27,7 +27,7 @@ const needs = (given: OptionName, ...others: readonly OptionName[]): Relation =>
 
 /** The choices for protecting the failover API. An error message shows them, ready to copy into the config file. */
 const protections = `
-    # 1. a token: the same file on every Postgres node and wherever pgcm failover runs (openssl rand -hex 32)
+    # 1. a token (openssl rand -hex 32): copy the file to every Postgres node, and wherever pgcm failover runs
     api-token-file = "/etc/pgcm/api-token"
     # 2. or certificates
     api-tls-ca = "/etc/pgcm/ca.crt"
@@ -77,7 +77,7 @@ export const relations: readonly Relation[] = [
       const twice = names.find((name, at) => names.indexOf(name) !== at);
       return twice === undefined
         ? undefined
-        : `pgbouncer-socket-dir and pgbouncer-port contain ${twice} twice`;
+        : `pgbouncer-socket-dir and pgbouncer-port contain ${twice} twice: each PgBouncer needs its own socket`;
     },
   },
   {
@@ -103,7 +103,9 @@ export const relations: readonly Relation[] = [
     check: (config) => {
       const file = config['pgbouncer-config-file'];
       const same = config.output.find((output) => output.file === file);
-      return same && `output ${same.name} and pgbouncer-config-file write the same file, ${file}`;
+      return (
+        same && `the [[output]] block ${same.name} must not write ${file}: this is pgbouncer-config-file`
+      );
     },
   },
   {
@@ -231,7 +233,7 @@ function isExposed(url: string): boolean {
 export interface PgbouncerSocket {
   /** The folder of the socket. */
   readonly dir: string;
-  /** The listen_port of this PgBouncer. The socket is `dir`/.s.PGSQL.`port`. */
+  /** The listen_port of this PgBouncer. The socket path is `<dir>/.s.PGSQL.<port>`. */
   readonly port: number;
 }
 

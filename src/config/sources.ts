@@ -21,8 +21,8 @@ export interface Candidate {
   readonly name: OptionName;
   readonly origin: Origin;
   /**
-   * Where the value was set, as shown in messages. Examples: `--etcd-timeout`, `PGCM_ETCD_TIMEOUT`, `/etc/pgcm.toml:3:
-   * etcd-timeout`.
+   * Where the value was set, as shown in messages.
+   * Examples: `--etcd-timeout`, `PGCM_ETCD_TIMEOUT`, `/etc/pgcm.toml:3: etcd-timeout`.
    */
   readonly where: string;
   readonly reading: Reading<unknown>;
@@ -78,10 +78,10 @@ export function fromEnvironment(env: Environment): Source {
   for (const unknown of Object.keys(env).filter(
     (key) => key.startsWith('PGCM_') && !variables.includes(key),
   )) {
-    const meant = nearOption(unknown);
+    const meant = similarOption(unknown);
     // Other programs set PGCM_ variables, too. For example, container platforms set PGCM_PORT for a service called
     // pgcm. So most unknown variables only cause a warning. But a name that resembles an option is probably a typo.
-    // That is an error, so that pgcm does not start without a setting that the administrator wanted.
+    // pgcm treats a typo as an error. Otherwise, it would start without a setting that the administrator wanted.
     if (meant === undefined)
       warnings.push(`${unknown}: pgcm has no such option; this variable has no effect`);
     else problems.push(`${unknown}: pgcm has no such option${didYouMean(variableName(meant))}`);
@@ -97,7 +97,7 @@ export function fromFile(file: TomlFile): Source {
   for (const [key, value] of Object.entries(table)) {
     const where = `${path}:${file.lineOf(key)}: ${key}`;
     if (!isOptionName(key)) {
-      const hint = commandOrTable(key, value) ?? didYouMean(suggest(key, optionNames));
+      const hint = hintForTable(key, value) ?? didYouMean(suggest(key, optionNames));
       problems.push(`${where}: no such option${hint}`);
     } else if (key === 'config-file') {
       // Allow `config-file` to be empty or to point to the file being read. The output of `pgsql-cluster-manager
@@ -111,12 +111,12 @@ export function fromFile(file: TomlFile): Source {
   return { candidates, problems, warnings: [] };
 }
 
-function nearOption(variable: string): OptionName | undefined {
+function similarOption(variable: string): OptionName | undefined {
   const meant = suggest(variable.slice('PGCM_'.length), flagNames);
   return flagNames.find((name) => name === meant);
 }
 
-function commandOrTable(key: string, value: unknown): string | undefined {
+function hintForTable(key: string, value: unknown): string | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   const example = commandNames.find((name) => name === key)
     ? 'write options at the top level, not in a table for a command'

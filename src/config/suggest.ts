@@ -15,8 +15,8 @@ export function didYouMean(suggestion: string | undefined): string {
 }
 
 /**
- * How many letters must be inserted, deleted, replaced or swapped with their neighbour to turn one text into the other
- * (optimal string alignment).
+ * Counts the edits that turn `a` into `b` (the "optimal string alignment" distance). One edit inserts, deletes or
+ * replaces a letter, or swaps two adjacent letters.
  */
 export function editDistance(a: string, b: string): number {
   let beforePrevious: number[] = [];

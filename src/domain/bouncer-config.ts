@@ -17,7 +17,9 @@ export interface Leads {
 export interface WrittenConfig {
   readonly outcome: 'written' | 'unchanged';
   readonly leads: Leads;
-  /** Why the current template is invalid, or undefined if it is valid. pgcm falls back to the last valid template. */
+  /**
+   * Set only if the current template is invalid: the reason why. In that case, pgcm has used the last valid template.
+   */
   readonly staleTemplate: string | undefined;
 }
 
@@ -27,13 +29,13 @@ export interface BouncerConfig {
   readonly name: string;
 
   /**
-   * The databases that a switchover must pause, because they point to the primary. A database that normally points to
-   * the standbys is included while it points to the primary, for example because no standby is healthy. The value is
+   * The databases that a switchover must pause, because they point to the primary. A database for standbys can also
+   * point to the primary, for example while no standby is healthy. During that time, the list includes it. The value is
    * `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
    */
   readonly follows: PauseScope;
 
-  /** Whether the file is already up to date for `view`. Does not read from disk. */
+  /** Whether the file already matches `view` (the current primary and standbys). Does not read from disk. */
   isCurrent(view: RouteView): boolean;
 
   /**

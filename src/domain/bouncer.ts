@@ -2,7 +2,7 @@ import type { Milliseconds } from './time.js';
 
 /**
  * The value of server_login_retry (in seconds) while clients are paused. PgBouncer's logins to PostgreSQL can fail
- * during a switchover. With the default value, PgBouncer would then wait 15 s before it retries, even if the server is
+ * during a switchover. By default, PgBouncer waits 15 s after a failed login before it retries, even if the server is
  * already back.
  */
 export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
@@ -53,14 +53,14 @@ export interface Bouncer {
 
   /**
    * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer
-   * is already paused, or if a database does not exist. If the call is aborted or times out, it cancels the pause
-   * before it throws, so that PgBouncer does not stay paused.
+   * is already paused, or if a database does not exist. On an abort or a timeout, this method first cancels the pause
+   * and then throws. So PgBouncer does not stay paused.
    */
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
 
   /**
-   * Sends PAUSE, but does not wait for open transactions. Used when the primary is lost, because its transactions would
-   * never end. New statements wait as soon as this call returns.
+   * Sends PAUSE, but does not wait for open transactions. Use this method when the primary is lost, because
+   * transactions on a lost primary never end. Once this method has returned, PgBouncer makes all new statements wait.
    */
   hold(scope: PauseScope, signal: AbortSignal): Promise<void>;
 

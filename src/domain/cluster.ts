@@ -9,8 +9,8 @@ import type { Milliseconds } from './time.js';
 export type Role = 'primary' | 'standby' | 'stopped' | 'unknown';
 
 /**
- * Whether commits wait for this standby. A `sync` standby has every acknowledged commit, except with quorum commit,
- * where it might lack the newest ones.
+ * Whether commits wait for this standby. A `sync` standby normally has every acknowledged commit. With quorum commit,
+ * it might lack the newest commits.
  */
 export type SyncState = 'sync' | 'potential' | 'async' | 'unknown';
 
@@ -44,8 +44,8 @@ export interface Topology {
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
   /**
-   * If true, a switchover may also go to an asynchronous standby. No commit is lost as long as clients are paused,
-   * because `ClusterManager.switchover` first waits until this standby has all WAL.
+   * If true, a switchover may also go to an asynchronous standby. `ClusterManager.switchover` first waits until this
+   * standby has all WAL. So no commit is lost, provided that the clients stay paused.
    */
   readonly asyncTargets?: boolean | undefined;
   /**
@@ -53,7 +53,7 @@ export interface Topology {
    * continue as soon as the address is published.
    */
   readonly provenRoutes?: boolean | undefined;
-  /** The longest time that the cluster manager is expected to need to replace a lost primary. */
+  /** The cluster manager is expected to replace a lost primary within this time. */
   readonly replacedWithin?: Milliseconds | undefined;
 }
 
@@ -66,7 +66,7 @@ export interface Located {
 /** The cluster as the cluster manager shows it on this host. */
 export interface ClusterView {
   readonly topology: Topology;
-  /** Where clients reach each member, or why that is not known. */
+  /** For each member name: the address that clients connect to, or an error that says why the address is unknown. */
   readonly addresses: ReadonlyMap<string, Address | PgcmError>;
 }
 
@@ -80,11 +80,12 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. It can poll less often
- * during a promotion, to leave more CPU time for PostgreSQL, and more often while clients wait for a new view.
+ * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. During a promotion, it can
+ * poll less often, which leaves more CPU time for PostgreSQL. While clients wait for the new primary, it can poll more
+ * often.
  */
 export type ClusterHint =
-  /** PostgreSQL on this host is about to be promoted. pgcm needs a recent view at that moment. */
+  /** PostgreSQL on this host is about to be promoted. When that happens, pgcm will need a recent ClusterView. */
   | 'promotion-expected'
   /** The primary is about to move. Polls can wait, because pgcm learns the result from PostgreSQL and etcd. */
   | 'move-expected'
@@ -134,8 +135,9 @@ export interface ClusterManager {
 
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
-   * that an administrator made by hand are left alone. Some cluster managers cannot withdraw a request, or are already
-   * acting on it. In these cases, the call waits until the request can no longer trigger a shutdown of the primary.
+   * that an administrator made by hand are left alone. The cluster manager may be unable to withdraw the request, or
+   * may already be acting on it. In both cases, the call waits until the request can no longer trigger a shutdown of
+   * the primary.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
@@ -175,16 +177,16 @@ export interface BuiltInManager {
 }
 
 /**
- * Access to members on other hosts. In this setup, `pgcm supervise` does not have to run on the database hosts: any
- * instance of it can handle requests for any member.
+ * Access to members on other hosts. With this access, `pgcm supervise` does not have to run on the database hosts. Any
+ * `pgcm supervise` process can handle requests for any member.
  */
 export interface RemoteMembers {
   /** The members that are known now. */
   readonly names: readonly string[];
 
   /**
-   * Returns a ClusterManager that acts as if pgcm ran on the host of this member. `localName` returns the name of the
-   * member.
+   * Returns a ClusterManager that acts as if pgcm ran on the host of this member. Its `localName` method returns
+   * `member`.
    */
   on(member: string): ClusterManager;
 

@@ -15,7 +15,10 @@ export interface ListedMember {
   readonly api: string;
 }
 
-/** The PostgreSQL status that a member publishes in etcd. It expires a few seconds after `pgcm supervise` exits. */
+/**
+ * The PostgreSQL status that a member publishes in etcd. etcd deletes this report a few seconds after the member's
+ * `pgcm supervise` exits.
+ */
 export interface MemberReport {
   readonly name: string;
   /** The state as shown by `pgcm status`: standby, primary, stopped, ... */
@@ -25,8 +28,8 @@ export interface MemberReport {
   /** Whether this member is a standby that receives WAL. */
   readonly streams: boolean;
   /**
-   * The timeline in the newest entitlement record that this member has seen. If the current record has a higher
-   * timeline, this report is older than the last promotion.
+   * The timeline in the newest entitlement record that this member has seen. If the record in etcd now has a higher
+   * timeline, the member wrote this report before it learned of the last promotion.
    */
   readonly record: number;
   /** This standby's WAL position when it last lost contact with the primary, or 0 if unknown. */

@@ -14,14 +14,17 @@ export interface Situation {
   readonly candidates: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;
-  /** Whether commits block while no standby is entitled. If false, the primary then commits without a standby. */
+  /**
+   * What happens while no standby is entitled. If true, commits block. If false, the primary commits without waiting
+   * for a standby.
+   */
   readonly strict: boolean;
 }
 
 /**
  * The next change to the list of members that may be promoted. "The record" is this list in etcd. "The setting" is
- * synchronous_standby_names. Each kind of plan updates the two in an order that ensures that every listed member has
- * all acknowledged commits.
+ * synchronous_standby_names. At every moment, each member in the record must have all acknowledged commits. So the
+ * order of the steps matters:
  *
  *     keep    nothing to change
  *     shrink  remove standbys: change the record first, then the setting

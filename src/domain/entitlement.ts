@@ -29,9 +29,9 @@ export interface Claim {
 }
 
 /**
- * A member announces its promotion by writing `claim` to the record. It then has this long to finish the promotion and
- * record itself as `primary`. Meanwhile, other members avoid changing the record, because a change could make the
- * promotion fail.
+ * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_VALID ms to finish the
+ * promotion and write its name to the record's `primary` field. Meanwhile, other members avoid changing the record,
+ * because a change could make the promotion fail.
  */
 export const CLAIM_VALID: Milliseconds = 2_000;
 
@@ -39,12 +39,13 @@ export const CLAIM_VALID: Milliseconds = 2_000;
 export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
- * Identifies the newest record that a member has seen. `pgcm supervise` stores these values in the folder set by the
- * option `agent-state-dir`. They must stay outside the data directory, which pg_basebackup and pg_rewind overwrite.
+ * Identifies the newest version of the entitlement record that a member has seen. `pgcm supervise` stores these values
+ * in the folder set by the option `agent-state-dir`. That folder must be outside the data directory, because
+ * pg_basebackup and pg_rewind overwrite the data directory.
  */
 export interface SeenRecord {
   readonly system: string;
-  /** The highest timeline that was reserved. */
+  /** The record's `highest` field: the highest timeline that any member had reserved for a promotion. */
   readonly timeline: number;
   readonly counter: number;
 }
@@ -81,9 +82,9 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 }
 
 /**
- * The result of a write. `in-doubt` means that etcd may have applied the write, or may still apply it later. So a read
- * that does not show the write proves nothing. Once another write has changed the revision of the record, the delayed
- * write can no longer be applied.
+ * The result of a write. `in-doubt` means that etcd may have applied the write, or may still apply it later. So even if
+ * a read still shows the old record, the write may yet succeed. This possibility ends once another write has changed
+ * the revision of the record.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -112,7 +113,7 @@ export interface EntitlementStore {
 
   /**
    * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the topology (the
-   * state of all members) from etcd, because it may refer to data that the new primary lacks.
+   * published state of all members) from etcd. The old topology may refer to data that the new primary lacks.
    */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }

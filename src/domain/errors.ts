@@ -6,7 +6,7 @@ import { oneLine } from './one-line.js';
  */
 export type ErrorCode =
   | 'usage' // the command line, the environment or the TOML file is wrong
-  | 'refused' // a check found a risk, such as data loss or a long wait, or another program refused a request
+  | 'refused' // a check found a risk (such as data loss or a long wait), or another program refused a request
   | 'timed-out' // a deadline passed
   | 'aborted' // the caller aborted the call
   | 'unavailable' // a dependency cannot be reached or does not answer
@@ -46,8 +46,8 @@ export class PgcmError extends Error {
 }
 
 /**
- * The message of an error and its causes: `a: b: c`. Line breaks and control characters are replaced by spaces,
- * because the message may contain text from other programs, and may be printed on a terminal.
+ * The message of an error and its causes: `a: b: c`. The message may contain text from other programs, and may be
+ * printed on a terminal. So line breaks and control characters are replaced by spaces.
  */
 export function describeError(error: unknown): string {
   const parts: string[] = [];
@@ -77,7 +77,7 @@ function printable(value: unknown): string {
     const json = JSON.stringify(value) as string | undefined;
     return json ?? typeof value;
   } catch {
-    // A circular structure or a bigint.
+    // JSON.stringify throws if the value is a circular structure or a bigint.
     return typeof value;
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The names of all events in the log. They must not change, because administrators filter logs by them. The cluster
- * manager in names such as `clients.<manager>.migrate` is only a default: `managerLog` replaces it with the one in use.
- * For example, a native cluster logs `clusterManagerError` as `native.error`.
+ * The names of all events in the log. They must not change, because administrators filter logs by them. Some names
+ * below contain the name of a cluster manager, as in `clients.<manager>.migrate`. `managerLog` replaces that part with
+ * the name of the cluster manager in use. For example, a native cluster logs `clusterManagerError` as `native.error`.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

@@ -8,10 +8,10 @@ import type { Milliseconds } from './time.js';
 
 /** A walsender of the primary, from pg_stat_replication. */
 export interface WalSender {
-  /** The standby's application_name. This is usually also its name in the cluster manager. */
+  /** The standby's application_name. The cluster manager usually uses the same name for this standby. */
   readonly name: string;
   readonly address: string | undefined;
-  /** streaming, catchup, startup, backup, stopping */
+  /** The walsender's state: streaming, catchup, startup, backup or stopping. */
   readonly state: string;
   readonly syncState: 'sync' | 'quorum' | 'potential' | 'async';
   /** Bytes of WAL that the standby has not flushed yet. Undefined until the standby reports its position. */
@@ -23,7 +23,7 @@ export interface WalSender {
   readonly stale: string | undefined;
 }
 
-/** An open transaction on the primary. A pause waits until this transaction ends. */
+/** An open transaction on the primary. PgBouncer's PAUSE waits until this transaction ends. */
 export interface OpenTransaction {
   readonly pid: number;
   readonly user: string;
@@ -32,7 +32,7 @@ export interface OpenTransaction {
   /** The client's address, or empty for a local connection. */
   readonly address: string;
   readonly age: Milliseconds;
-  /** active, idle in transaction, ... */
+  /** The state from pg_stat_activity, such as `active` or `idle in transaction`. */
   readonly state: string;
   /** The beginning of the query. */
   readonly query: string;
@@ -59,8 +59,8 @@ export interface PostgresInspection {
 }
 
 /**
- * A state of the cluster manager that prevents a switchover now, or that an administrator should know about before a
- * switchover.
+ * A condition in the cluster manager that matters for a switchover. It either prevents the switchover, or is only
+ * reported to the administrator.
  */
 export interface Obstacle {
   /** A stable identifier for scripts, such as `maintenance`. */

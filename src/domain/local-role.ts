@@ -7,7 +7,7 @@ export type LocalRole =
       /** The system identifier, as decimal text. */
       readonly system: string;
       readonly inRecovery: boolean;
-      /** The timeline that a primary writes. 0 for a standby. */
+      /** For a primary: its current timeline. For a standby: 0. */
       readonly timeline: number;
       /**
        * For a primary: how far it has flushed WAL. For a standby: the received or the replayed WAL position, whichever
@@ -24,7 +24,7 @@ export type LocalRole =
     }
   /** PostgreSQL rejects connections because it is starting up, recovering or shutting down. */
   | { readonly kind: 'starting' }
-  /** PostgreSQL does not answer, or returns an error that `starting` does not cover. */
+  /** PostgreSQL does not answer, or returns any other error. */
   | { readonly kind: 'silent'; readonly error: unknown };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */

@@ -14,14 +14,17 @@ export interface Log {
   with(fields: Fields): Log;
 }
 
-const [NAMED_MANAGER = ''] = events.clusterManagerError.split('.');
+const [DEFAULT_MANAGER_NAME = ''] = events.clusterManagerError.split('.');
 
-/** Wraps `log` to put the current cluster manager into event names such as `clients.<manager>.migrate`. */
+/**
+ * Wraps `log`. In event names such as `clients.<manager>.migrate`, the wrapper fills in the name of the cluster manager
+ * in use.
+ */
 export function managerLog(log: Log, manager: () => string | undefined): Log {
   const named = (event: EventName): EventName =>
     event
       .split('.')
-      .map((part) => (part === NAMED_MANAGER ? (manager() ?? part) : part))
+      .map((part) => (part === DEFAULT_MANAGER_NAME ? (manager() ?? part) : part))
       .join('.') as EventName;
   return {
     info: (event, fields, text) => log.info(named(event), fields, text),

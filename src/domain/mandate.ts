@@ -3,7 +3,7 @@ import type { Revision } from './route.js';
 /**
  * Identifies the switchover that sends a request to `pgcm supervise`. Only the holder of the failover lock in etcd may
  * change the cluster, so `pgcm supervise` first checks that the switchover still holds this lock. Without this check, a
- * switchover that was frozen and has lost its lock could disturb the next switchover.
+ * switchover could hang, lose its lock, and later wake up and disturb the next switchover.
  */
 export interface Mandate {
   /** The id of the switchover, a UUID. pgcm may also use it to name objects in the cluster manager. */
@@ -16,7 +16,8 @@ export interface Mandate {
 
 /**
  * The sender of a request. `unnamed-run` stands for the failover command of pgsql-cluster-manager (the predecessor of
- * pgcm), which holds the lock but sends no mandate. `undefined` stands for any other sender without a mandate.
+ * pgcm). That command holds the failover lock, but sends no Mandate. `undefined` stands for any other sender without a
+ * mandate.
  */
 export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 

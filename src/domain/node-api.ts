@@ -31,7 +31,10 @@ export interface Probe {
 export interface PauseOrder {
   /** How long to wait for open transactions. */
   readonly timeout: Milliseconds;
-  /** After this time, the pause ends automatically. With `never`, only the node's own time limit for pauses applies. */
+  /**
+   * After this time, the pause ends automatically. With `never`, the pause still ends at the node's built-in limit
+   * (LONGEST_PAUSE in src/grpc/handlers.ts).
+   */
   readonly expiry: Milliseconds | 'never';
 }
 
@@ -69,7 +72,7 @@ export interface NodeService {
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
    * Ends the pause, so that the clients of PgBouncer continue. If `target` is given, first waits until PgBouncer points
-   * to that address. Fails with `refused` if this takes longer than `timeout`.
+   * to that address. Fails with `refused` if this wait takes longer than `timeout`.
    */
   resume(
     target: Address | undefined,
@@ -119,7 +122,7 @@ export interface NodeApi {
   healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;
   inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
   recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
-  /** Takes at most `order.timeout`, and a little more for the answer. */
+  /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   resume(
     target: Address | undefined,
@@ -143,7 +146,7 @@ export interface NodeApi {
     timeout: Milliseconds,
     signal: AbortSignal,
   ): Promise<readonly Terminated[]>;
-  /** Takes at most `order.timeout`, and a little more for the answer. */
+  /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**
    * Returns a client for `member`, which runs on another host. The calls still go to this node, which acts on that

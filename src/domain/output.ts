@@ -11,8 +11,8 @@ export interface OutputSettings {
   /** If undefined, the file keeps its permissions. */
   readonly mode: number | undefined;
   /**
-   * The command line that validates a newly generated file before it replaces the old one. `{file}` stands for the path
-   * of the new file. If the list is empty, the check is skipped.
+   * The command line that validates a newly generated file. It runs before the old file is replaced. `{file}` stands
+   * for the path of the new file. If the list is empty, the check is skipped.
    */
   readonly check: readonly string[];
   /**
@@ -48,7 +48,8 @@ export interface AppliedOutput {
   /** True if `apply` reloaded the program that reads the file. */
   readonly reloaded: boolean;
   /**
-   * Why the template is invalid, or undefined if it is valid. While it is invalid, pgcm uses the last valid version.
+   * Why the template is invalid, or undefined if it is valid. While the template is invalid, pgcm uses its last valid
+   * version.
    */
   readonly staleTemplate: string | undefined;
 }

@@ -1,12 +1,13 @@
 import type { PublishedTopology } from './switchover.js';
 
 /**
- * Checks whether `next` may replace the topology (the state of all members) that is published in etcd. Returns
- * undefined if it may, and otherwise the reason. This keeps a stalled process from overwriting a newer topology.
+ * Checks whether `next` may replace the topology (the state of all members) that is published in etcd. Returns the
+ * reason for a refusal, or undefined if `next` may be published. This check keeps a stalled process from overwriting a
+ * newer topology.
  *
- * System identifiers begin with the time of initdb, so a larger one belongs to a newer cluster. Within one cluster, the
- * higher timeline is newer. A timeline has only one primary, so `next` is refused if it shows a different running
- * primary on the same timeline.
+ * The high bits of a system identifier are the time at which initdb ran. So a larger identifier belongs to a newer
+ * cluster. Within one cluster, the higher timeline is newer. A timeline has only one primary. So `next` is refused if
+ * the two topologies have the same timeline but show different running primaries.
  */
 export function refusalToPublish(
   next: PublishedTopology,

@@ -23,8 +23,7 @@ const SILENCE_ALLOWED: Milliseconds = 30_000;
  * healthy until its lag is larger than `maxLag`. A standby that was not healthy becomes healthy only when its lag is at
  * most half of `maxLag`. This hysteresis prevents flapping, which would make programs such as PgBouncer reload again
  * and again. A standby that is down is never healthy. While the primary is lost, the lag is often unknown. During this
- * time, a healthy standby with an unknown lag stays healthy: without a primary, read-only clients need the standbys
- * most.
+ * time, a healthy standby with an unknown lag stays healthy, because only the standbys can still serve reads.
  */
 export function nextHealth(
   { members, primary }: PublishedTopology,

@@ -21,11 +21,12 @@ export interface Walsender {
   readonly address: string | undefined;
   /** The physical replication slot that the walsender uses. */
   readonly slot: string | undefined;
-  /** streaming, catchup, startup, backup, stopping */
+  /** The walsender's state: streaming, catchup, startup, backup or stopping. */
   readonly state: string;
   /**
    * sync_priority: the place of the standby in synchronous_standby_names. 0 means that the standby is not in the list,
-   * so commits do not wait for it. The value is stale until the walsender has reloaded the setting.
+   * so commits do not wait for it. After a change of synchronous_standby_names, this number is stale until the
+   * walsender has reloaded its configuration.
    */
   readonly place: number;
   /**
@@ -44,13 +45,14 @@ export interface Walsender {
 
 /**
  * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby got
- * further on the old timeline than this primary did. The standby keeps reconnecting until pg_rewind repairs it. Each
- * connection lasts a few milliseconds. PostgreSQL trusts the reports of such a standby, and would acknowledge commits
- * that the standby does not have.
+ * further on the old timeline than this primary did. Until pg_rewind repairs the standby, it keeps reconnecting, each
+ * time for a few milliseconds. The primary trusts the WAL position that the standby reports. So the primary could
+ * acknowledge commits that the standby does not have.
  */
 export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
   // On a new connection, this primary first resends WAL that the standby already has. During this time, even a healthy
-  // standby reports a higher position than `sent`. But its state is not `streaming` yet.
+  // standby reports a higher position than `sent`. This is not mistaken for divergence, because the state is not
+  // `streaming` yet.
   return state === 'streaming' && flushed !== undefined && flushed > (sent ?? 0n);
 }
 
@@ -122,8 +124,8 @@ export interface ReplicationControl {
   keepReady(): void;
   connect(signal: AbortSignal): Promise<ReplicationSession>;
   /**
-   * Like `ReplicationSession.look`, but on a new connection. An existing session can be misleading: if the postmaster
-   * has died, it may still answer, but shows no walsenders.
+   * Like `ReplicationSession.look`, but on a new connection. An existing session can be misleading: after the
+   * postmaster has died, the session may still answer queries, but it shows no walsenders.
    */
   lookAnew(signal: AbortSignal): Promise<ReplicationLook>;
   testRow(signal: AbortSignal): Promise<TestRow>;

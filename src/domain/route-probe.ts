@@ -5,7 +5,7 @@ import type { Address } from './address.js';
  * `unavailable`, `timed-out` or `aborted`.
  */
 export interface RouteProbe {
-  /** Whether PostgreSQL accepts writes: it is not in recovery, and assigns a transaction id. */
+  /** True if PostgreSQL accepts writes, meaning that it is not in recovery and can assign a transaction id. */
   takesWrites(address: Address, signal: AbortSignal): Promise<boolean>;
 }
 

@@ -20,7 +20,10 @@ export interface ViewedMember {
 
 /** All values that templates can use. */
 export interface RouteView {
-  /** The address of the primary, from the route key in etcd. It takes precedence if the member list disagrees. */
+  /**
+   * The address of the primary, from the route key in etcd. This address counts even if the member list in etcd shows a
+   * different primary.
+   */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
   readonly standbys: readonly ViewedMember[];
@@ -29,7 +32,7 @@ export interface RouteView {
    * "primary", this list contains the primary.
    */
   readonly replicas: readonly ViewedMember[];
-  /** All members with a known address, except those in `refused`. */
+  /** All members with a known address, except the excluded members (see `refused`). */
   readonly members: readonly ViewedMember[];
   /** Undefined if etcd has no topology (the published state of all members). */
   readonly cluster:

@@ -18,13 +18,13 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. The method `start` refuses to use this
- *   data. `isIntact` is true if `rewind` was refused before it changed anything. Such data might still hold changes
- *   that no other member has.
+ *   data. `isIntact` is true if `rewind` could not repair the data and left it untouched. The untouched data might
+ *   still hold changes that no other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
- *   method `start`, which always starts it as a standby and sets the "barrier": a value of synchronous_standby_names
- *   that no standby matches. So after a promotion, PostgreSQL acknowledges no commit until the barrier is removed.
+ *   method `start`. That method always starts PostgreSQL as a standby, with a "barrier" in synchronous_standby_names.
+ *   The barrier is a value that no standby matches. So after a promotion, commits block until the barrier is removed.
  */
 export type ServerState =
   | { readonly kind: 'empty'; readonly lost?: LostData | undefined }
@@ -44,9 +44,9 @@ export type Comparison =
   /** The primary has all changes that this member has. So this member can stream from the primary. */
   | { readonly kind: 'fits' }
   /**
-   * This member has WAL that the primary never had. `rewind` might be able to repair the data. If that fails, `copy`
-   * replaces the data. `needsCopy` marks a case in which `rewind` cannot help: the primary has removed WAL that this
-   * member still needs.
+   * This member cannot stream from the primary. Without `needsCopy`, this member has WAL that the primary never had.
+   * `rewind` might repair the data, and otherwise `copy` replaces it. With `needsCopy`, the primary has removed WAL
+   * that this member still needs. Then only `copy` helps.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
   /** pgcm could not compare the data, for example because the primary did not answer. */
@@ -63,8 +63,8 @@ export interface CopyProgress {
  * Controls the PostgreSQL server of this member. Most methods change the data directory, or start and stop processes.
  * So only one method may run at a time. The exceptions are `look` and `compare`, which may always be called.
  *
- * If a method is interrupted, `look` describes the state of the data, and the next method can start from this state.
- * This is also true if pgcm is killed, or if the host loses power.
+ * A method may be interrupted at any point, even by a kill of pgcm or by a power loss. Afterwards, `look` reports the
+ * state of the data, and the next method call can continue from that state.
  *
  * After the errors `unavailable`, `timed-out` and `aborted`, a retry may succeed. The error `refused` means that an
  * administrator has to fix something; the message says what.
@@ -84,8 +84,8 @@ export interface Server {
   prepare(signal: AbortSignal): Promise<void>;
 
   /**
-   * Replaces the data of this member with a base backup of the server `from`. Old data that is still usable stays until
-   * the copy is complete. The PostgreSQL of this member must be stopped.
+   * Replaces the data of this member with a base backup of the server `from`. If the old data is still usable, it is
+   * kept until the copy is complete. The PostgreSQL of this member must be stopped.
    */
   copy(from: Upstream, onProgress: (progress: CopyProgress) => void, signal: AbortSignal): Promise<void>;
 
@@ -117,23 +117,24 @@ export interface Server {
   keepReady(): void;
 
   /**
-   * Promotes this running standby. The new primary uses exactly the given timeline ID. Commits wait until the barrier
-   * is removed (see `ServerState`). Returns when the new primary has flushed WAL and accepts a new connection.
+   * Promotes this running standby. The new primary uses exactly the given timeline ID. Commits block until pgcm removes
+   * the barrier from synchronous_standby_names (see `ServerState`). Returns when the new primary has flushed WAL and
+   * accepts a new connection.
    * @returns how far the new primary has flushed WAL
    */
   promote(timeline: number, signal: AbortSignal): Promise<bigint>;
 
   /**
    * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which
-   * can be slow. `immediate` writes no checkpoint, so that another member can be promoted sooner. Neither of them loses
-   * an acknowledged commit.
+   * can be slow. `immediate` writes no checkpoint, so that another member can be promoted sooner. Neither mode loses an
+   * acknowledged commit.
    */
   stop(mode: 'fast' | 'immediate', signal: AbortSignal): Promise<void>;
 
   /**
-   * Makes sure that there is a replication slot for every other member in `members`, so that PostgreSQL keeps the WAL
-   * that they still need. On a standby, advances each slot to the position of the slot with the same name on `primary`.
-   * Drops the slots of members that are no longer listed.
+   * Makes sure that this server has a replication slot for each of the other `members`. The slots make PostgreSQL keep
+   * the WAL that those members still need. On a standby, advances each slot to the position of the slot with the same
+   * name on `primary`. Drops the slots of members that are no longer listed.
    * @param primary undefined if this member is the primary
    */
   keepSlots(members: readonly string[], primary: Upstream | undefined, signal: AbortSignal): Promise<void>;

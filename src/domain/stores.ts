@@ -9,8 +9,8 @@ import type {
 } from './switchover.js';
 
 /**
- * The result of reading the route (the address of the primary) from etcd. If the address is invalid, the read returns
- * `kind: 'bad'` instead of throwing.
+ * The result of reading the route (the address of the primary) from etcd. An invalid address does not cause an
+ * exception: the result then has `kind: 'bad'`.
  */
 export type RouteReading = (
   | { readonly kind: 'route'; readonly route: Route }
@@ -50,8 +50,8 @@ export interface RouteStore {
    * state after a newer state, unless etcd was restored from a backup. On an etcd error, it logs the error and keeps
    * running.
    *
-   * @param written returns the revision of the caller's last `publish`, if any. This lets `follow` detect an etcd
-   * restore that undid that write, even if the watch never saw the write.
+   * @param written a function that returns the revision of the caller's last `publish`, if any. A restore of etcd can
+   * undo that write. With this revision, `follow` detects the restore even if the watch never saw the write.
    */
   follow(
     onReading: (reading: RouteReading) => void,
@@ -91,8 +91,9 @@ export interface HeldLock {
   /** The etcd revision at which the lock's key was created. A later holder has a larger revision. */
   readonly revision: Revision;
   /**
-   * If the lock is lost, this signal is aborted with a `lock-lost` error before another process can acquire the lock.
-   * Read this property again before each action that needs the lock: each read checks whether the lease has run out.
+   * If the lock is lost, this signal is aborted with a `lock-lost` error. That happens before another process can
+   * acquire the lock. Read `lost` again before each action that needs the lock, because its getter checks whether the
+   * lock's etcd lease has expired.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
@@ -112,8 +113,8 @@ export interface LockView {
   /** Who holds the lock now. A linearizable read. */
   owner(signal: AbortSignal): Promise<FoundLock | undefined>;
   /**
-   * Deletes the lock if its holder is dead. To find that out, this call observes the lock's etcd lease for half of its
-   * TTL. That is 5 s for a lock taken by pgcm. A holder that is still running renews its lease within that time.
+   * Deletes the lock if its holder is dead. A live holder renews the lock's etcd lease within half of the lease's TTL
+   * (5 s for a lock taken by pgcm). So this call waits that long for a renewal.
    * @returns `alive` if the lease was renewed; the lock is then left in place
    * @throws PgcmError if the signal was aborted before the result was known
    */
@@ -191,9 +192,9 @@ export interface TopologyStore {
   follow(onTopology: (topology: PublishedTopology | undefined) => void, signal: AbortSignal): Promise<void>;
 
   /**
-   * Writes the topology and optionally the route in one transaction. Nothing is written if the published topology is
-   * newer (see `refusalToPublish`), or if the route has changed since the expected revision. The call is safe to retry
-   * if the reply was lost.
+   * Writes the topology and optionally the route in one transaction. Nothing is written if etcd already holds a newer
+   * topology (see `refusalToPublish`), or if the route's key no longer has the revision `route.expected`. The call is
+   * safe to retry if the reply was lost.
    * @throws PgcmError `unavailable`, `timed-out`, `aborted`
    */
   publish(
@@ -218,7 +219,7 @@ export type TopologyOutcome =
   /** etcd already holds a newer topology. Nothing was written. */
   | { readonly kind: 'refused'; readonly why: string };
 
-/** The new switchover reports that `HistoryFeed.since()` returns. */
+/** The result of `HistoryFeed.since()`: the switchover reports that are new to the caller. */
 export interface HistoryNews {
   /** Oldest first. */
   readonly reports: readonly SwitchoverReport[];

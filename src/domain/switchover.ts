@@ -23,8 +23,9 @@ export interface PauseRequest {
    */
   readonly release: Revision | undefined;
   /**
-   * Lets clients continue before phase `release`, as soon as PgBouncer uses a route with this etcd revision or a later
-   * one. This field is left undefined if the new primary might be published before it accepts writes.
+   * An etcd revision that lets clients continue early, before phase `release`. They continue as soon as PgBouncer uses
+   * a route with this revision or a later one. Undefined if the route might point to the new primary before that server
+   * accepts writes. Clients then wait for phase `release`.
    */
   readonly next: Revision | undefined;
   /** The time limit for the pause. Each proxy starts its timer when it first sees the `id` of this request. */
@@ -40,7 +41,10 @@ export type ProxyPause =
   /** The pause failed, so the clients of this proxy continue. */
   | { readonly kind: 'failed'; readonly request: string; readonly error: string };
 
-/** Whether clients wait because the primary is lost. `over` means that `hold-timeout` has expired. */
+/**
+ * Whether the proxy makes clients wait because the primary is lost. `held`: the clients wait. `over`: the time limit
+ * `hold-timeout` has expired, so they no longer wait.
+ */
 export type ProxyHold = { readonly kind: 'none' } | { readonly kind: 'held' | 'over'; readonly why: string };
 
 /** The state that a proxy publishes. */
@@ -170,7 +174,8 @@ export interface SwitchoverPlan {
   /** All other findings. */
   readonly findings: readonly Finding[];
   /**
-   * How long clients would be paused, judging by earlier switchovers. Undefined if none of them can serve as a sample.
+   * How long clients would be paused, estimated from earlier switchovers. Undefined if no earlier switchover paused and
+   * released its clients without an error.
    */
   readonly expected: ExpectedPause | undefined;
 }

@@ -6,11 +6,11 @@
  * uses the old one until then.
  */
 
-/** No standby has this name. */
-const NOBODY = 'pgcm_barrier';
+/** Fills the first positions of a barrier. No standby has this name. */
+const DUMMY_NAME = 'pgcm_barrier';
 
-/** Larger than any realistic max_wal_senders. */
-const NEVER_REACHED = 1_000;
+/** The n in a barrier's `FIRST n`. It is larger than any realistic max_wal_senders. */
+const UNREACHABLE_QUORUM = 1_000;
 
 /** The maximum number of standbys in a list. */
 export const MOST_STANDBYS = 8;
@@ -20,9 +20,9 @@ export const MOST_STANDBYS = 8;
  * list. So sync_priority is above 8 in a barrier, and at most 8 in a normal list. That is how pgcm can tell from
  * pg_stat_replication whether a walsender already uses the barrier.
  */
-const PLACES_BEFORE = MOST_STANDBYS;
+const DUMMY_COUNT = MOST_STANDBYS;
 
-/** The value that makes commits wait for all these standbys. */
+/** Builds a normal list (not a barrier): each commit waits until all these standbys have confirmed it. */
 export function listOf(standbys: Iterable<string>): string {
   const names = quoted(standbys);
   return names.length === 0 ? '' : `FIRST ${names.length} (${names.join(', ')})`;
@@ -31,14 +31,14 @@ export function listOf(standbys: Iterable<string>): string {
 /** A barrier that contains these standbys. All commits wait until the barrier is removed. */
 export function barrierAround(standbys: Iterable<string>): string {
   const names = quoted(standbys);
-  const before = names.length === 0 ? 1 : PLACES_BEFORE;
-  const all = [...Array.from({ length: before }, () => NOBODY), ...names];
-  return `FIRST ${NEVER_REACHED} (${all.join(', ')})`;
+  const before = names.length === 0 ? 1 : DUMMY_COUNT;
+  const all = [...Array.from({ length: before }, () => DUMMY_NAME), ...names];
+  return `FIRST ${UNREACHABLE_QUORUM} (${all.join(', ')})`;
 }
 
 /** Whether a walsender with this sync_priority uses a barrier. If so, its standby cannot confirm any commit. */
 export function followsBarrier(place: number): boolean {
-  return place > PLACES_BEFORE;
+  return place > DUMMY_COUNT;
 }
 
 /** Whether a walsender with this sync_priority uses a normal list. If so, commits wait for its standby. */
@@ -46,7 +46,7 @@ export function followsList(place: number): boolean {
   return place > 0 && !followsBarrier(place);
 }
 
-/** No escaping is needed, because member names never contain quotes. */
+/** Sorts the names and puts each in double quotes. Member names never contain quotes, so no escaping is needed. */
 function quoted(standbys: Iterable<string>): readonly string[] {
   return [...standbys].sort().map((name) => `"${name}"`);
 }

@@ -25,8 +25,8 @@ interface MemberAnswer {
 }
 
 /**
- * The permission types, spelled as in the .proto file of the npm package etcd3. A misspelled name would be sent as
- * `Read`.
+ * The permission types, spelled as in the .proto file of the npm package etcd3. The spelling must be exact: gRPC
+ * silently sends any unknown name as `Read`.
  */
 const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as const satisfies Record<
   Right,
@@ -64,7 +64,8 @@ export class EtcdAdmin {
 
   /**
    * Promotes a learner to a voting member. etcd refuses this until the learner has caught up. The call must go directly
-   * to the leader. A follower would forward it without the user name, and the leader would then reject it.
+   * to the etcd leader. A follower would forward the call without the name of the calling etcd user, so the leader
+   * would reject the call.
    */
   async promote({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
     const call = { ...cluster('memberPromote', { ID: id }), what: `make ${name} a voting member` };
@@ -77,7 +78,7 @@ export class EtcdAdmin {
    */
   async remove({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
     const call = { ...cluster('memberRemove', { ID: id }), what: `remove the member ${name}` };
-    await this.#unless('member not found', call, signal);
+    await this.#callIgnoring('member not found', call, signal);
   }
 
   /** Creates a user without a password. The user logs in with a certificate whose common name is the user name. */
@@ -86,14 +87,14 @@ export class EtcdAdmin {
       ...auth('userAdd', { name, options: { no_password: true } }),
       what: `add the user ${name}`,
     };
-    await this.#unless('user name already exists', user, signal);
+    await this.#callIgnoring('user name already exists', user, signal);
     const grant = auth('userGrantRole', { user: name, role });
     await this.#etcd.call({ ...grant, what: `give the role ${role} to ${name}` }, signal);
   }
 
   async removeUser(name: string, signal: AbortSignal): Promise<void> {
     const call = { ...auth('userDelete', { name }), what: `delete the user ${name}` };
-    await this.#unless('user name not found', call, signal);
+    await this.#callIgnoring('user name not found', call, signal);
   }
 
   async users(signal: AbortSignal): Promise<readonly string[]> {
@@ -104,7 +105,7 @@ export class EtcdAdmin {
   /** @param masterKey the etcd key that holds the route (option etcd-postgres-master-key) */
   async addRole(name: string, rights: Rights, masterKey: string, signal: AbortSignal): Promise<void> {
     const role = { ...auth('roleAdd', { name }), what: `add the role ${name}` };
-    await this.#unless('role name already exists', role, signal);
+    await this.#callIgnoring('role name already exists', role, signal);
     for (const [right, places] of Object.entries(rights)) {
       for (const place of places) {
         const key = place === 'route' ? masterKey : place === 'lock' ? lockPrefix(masterKey) : keys[place];
@@ -124,7 +125,7 @@ export class EtcdAdmin {
   /**
    * Makes the call. Ignores an error whose message contains the given text, such as "already exists".
    */
-  async #unless(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
+  async #callIgnoring(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
     try {
       await this.#etcd.call(call, signal);
     } catch (error) {

@@ -1,8 +1,8 @@
 import type { keys } from './stores/keys.js';
 
 /**
- * A key or key prefix in etcd. The option etcd-postgres-master-key determines the key names for `route` (the address of
- * the primary) and `lock` (the failover lock).
+ * A short name for a key or key prefix in etcd. `route` is the address of the primary, and `lock` is the failover lock.
+ * The option etcd-postgres-master-key sets the etcd keys of these two. All others are in stores/keys.ts.
  */
 export type Place = 'route' | 'lock' | keyof typeof keys;
 export type Right = 'read' | 'write' | 'readwrite';

@@ -47,8 +47,8 @@ export function setToken(metadata: grpc.Metadata, token: string): void {
 
 /**
  * Identifies the caller, and decides what it may do.
- * @throws PgcmError `unauthenticated` if the token is missing or wrong, or if the certificate is missing; `forbidden`
- * if neither `operators` nor `readers` contains a name from the certificate
+ * @throws PgcmError `unauthenticated` if the token is missing or wrong, or if the certificate is missing
+ * @throws PgcmError `forbidden` if neither `operators` nor `readers` contains a name from the certificate
  */
 export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller {
   const host = hostOf(call.getPeer());
@@ -59,7 +59,7 @@ export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller 
   if (certificate === undefined) {
     throw new PgcmError(
       'unauthenticated',
-      `${host} sent no client certificate: set api-tls-cert on ${host} to a certificate signed by the CA that ${hostname()} trusts (api-tls-ca)`,
+      `${host} sent no client certificate: set api-tls-cert on ${host}. The certificate must be signed by the CA in api-tls-ca on ${hostname()}`,
     );
   }
   const name = [certificate.subject.CN].flat()[0] ?? certificate.subjectaltname ?? certificate.fingerprint256;
@@ -67,7 +67,7 @@ export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller 
   if (tls.readers.some((allowed) => isFor(certificate, allowed))) return { name, may: 'read' };
   throw new PgcmError(
     'forbidden',
-    `the certificate of ${host} is for ${quote(name)}, which is neither in api-operators nor in api-readers of ${hostname()}`,
+    `the certificate of ${host} has the name ${quote(name)}. On ${hostname()}, neither api-operators nor api-readers lists this name`,
   );
 }
 
@@ -85,7 +85,7 @@ function checkToken(metadata: grpc.Metadata, token: string, host: string): void 
   if (sent === undefined) {
     throw new PgcmError(
       'unauthenticated',
-      `this call needs a token: copy the file named by api-token-file from ${hostname()} to ${host}, and set api-token-file on ${host}`,
+      `this call needs a token: copy the token file (option api-token-file) from ${hostname()} to ${host}, and set api-token-file on ${host}`,
     );
   }
   // Compare in constant time to prevent timing attacks. Hashing first gives both values the same length.

@@ -8,17 +8,17 @@ import { formatDuration } from '../util/durations.js';
  * pgcm's clients send their timeout in this header. gRPC's own deadline depends on the wall clock, which can jump. So
  * the server uses the gRPC deadline only if this header is missing.
  */
-const HEADER = 'pgcm-timeout-ms';
+const TIMEOUT_HEADER = 'pgcm-timeout-ms';
 
 /**
  * If the caller sends no timeout and no deadline, pgcm assumes that the caller waits this long. The option
  * health-check-timeout has the same default.
  */
-const DEFAULT: Milliseconds = 2_000;
+const DEFAULT_TIMEOUT: Milliseconds = 2_000;
 
 export function timeoutMetadata(timeout: Milliseconds): grpc.Metadata {
   const metadata = new grpc.Metadata();
-  metadata.set(HEADER, String(Math.ceil(timeout)));
+  metadata.set(TIMEOUT_HEADER, String(Math.ceil(timeout)));
   return metadata;
 }
 
@@ -29,11 +29,11 @@ export interface TimedCall {
 }
 
 export function callerTimeout(call: TimedCall): Milliseconds {
-  const said = Number(call.metadata.get(HEADER)[0]);
+  const said = Number(call.metadata.get(TIMEOUT_HEADER)[0]);
   if (said > 0) return said;
   const deadline = call.getDeadline();
   const left = (deadline instanceof Date ? deadline.getTime() : deadline) - Date.now();
-  return Number.isFinite(left) && left > 0 ? left : DEFAULT;
+  return Number.isFinite(left) && left > 0 ? left : DEFAULT_TIMEOUT;
 }
 
 /**

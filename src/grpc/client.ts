@@ -26,13 +26,13 @@ import { setToken } from './access.js';
 import { clientCredentials } from './access.js';
 
 /**
- * When a call times out on the server, the server replies with the reason. The client waits this long beyond the
- * timeout, so that it still gets that reply.
+ * When a call times out on the server, the server replies with the reason. To receive that reply, the client waits for
+ * the timeout plus this extra time.
  */
 const ANSWER_GRACE: Milliseconds = 1_000;
 
-const CHANNEL = {
-  // The callers decide whether a call is safe to retry.
+const CHANNEL_OPTIONS = {
+  // Turn off automatic retries. Only the calling code knows whether a call is safe to retry.
   'grpc.enable_retries': 0,
   // Reconnect quickly after a restart of the server. By default, gRPC waits up to two minutes.
   'grpc.initial_reconnect_backoff_ms': 100,
@@ -60,7 +60,7 @@ export interface ClientIdentity {
  */
 export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): NodeApi {
   const host = tlsHost(endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''));
-  const options = { ...CHANNEL, ...(tls && host.channel) };
+  const options = { ...CHANNEL_OPTIONS, ...(tls && host.channel) };
   const client = new grpc.Client(endpoint, clientCredentials(tls, host), options);
   const service = failoverService();
   const apiFor = (member: string | undefined): NodeApi => {

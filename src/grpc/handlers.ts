@@ -37,7 +37,7 @@ const DEFAULT_RESUME_TIMEOUT = 5_000;
 const DEFAULT_REJOIN_TIMEOUT = 60_000;
 
 /**
- * How long PgBouncer can stay paused at most, in ms. It applies even if the request sets `endless`, so that a crashed
+ * The maximum length of a PgBouncer pause, in ms. This limit applies even if the request sets `endless`. So a crashed
  * or malicious caller cannot make clients wait forever.
  */
 const LONGEST_PAUSE = 3_600_000;
@@ -108,8 +108,8 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
-      // Refuse read-only callers, because a probe has side effects. On a primary, it consumes a transaction ID. On a
-      // standby, it makes `pgcm supervise` check more often whether PostgreSQL was promoted.
+      // Refuse read-only callers, because a probe has side effects. On a primary, a probe consumes a transaction ID. On
+      // a standby, a probe makes `pgcm supervise` check more often whether PostgreSQL was promoted.
       requireOperator(caller, 'probe');
       const { inRecovery, timeline, takesWrites } = await serviceWith(node, 'probe', call).probe(
         wait_ms,
@@ -180,7 +180,10 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
   };
 }
 
-/** Returns the service that implements `method`. If the call names a member, returns the service for that member. */
+/**
+ * Returns the service for the member that the call's metadata names, or `node` if the metadata names no member.
+ * @throws PgcmError `unsupported` if that service does not exist or does not implement `method`
+ */
 function serviceWith<M extends Exclude<keyof NodeService, 'on'>>(
   node: Partial<NodeService>,
   method: M,

@@ -31,7 +31,7 @@ function many<T extends z.ZodType>(item: T): z.ZodType<readonly z.output<T>[], r
   return z.array(item).max(10_000);
 }
 
-/** A field that contains another message. proto-loader represents a missing message as null. */
+/** An optional field that contains a nested message. The library proto-loader gives null if the message is missing. */
 function optional<T extends z.ZodType>(message: T): z.ZodType<z.output<T> | undefined, z.input<T> | null> {
   return z.codec(message.nullable(), z.custom<z.output<T> | undefined>(), {
     decode: (sent) => sent ?? undefined,
@@ -133,7 +133,7 @@ const postgres = object({
   written_lately_bytes: optionalInteger,
 });
 
-/** The members for which this `pgcm supervise` handles requests. If the list is empty, it serves only its own host. */
+/** The members for which this `pgcm supervise` handles requests. An empty list means only the local member. */
 const members = z.codec(many(name), z.custom<readonly string[] | undefined>(), {
   decode: (sent) => (sent.length === 0 ? undefined : sent),
   encode: (value) => value ?? [],

@@ -65,7 +65,8 @@ async function listenTcp(
         const bound = server.address();
         if (bound !== null && typeof bound === 'object') port = bound.port;
       } catch (error) {
-        // Some addresses may fail, for example if the kernel has no IPv6 support. One working address is enough.
+        // Listening may fail on some addresses, for example if the kernel has no IPv6 support. One working address is
+        // enough.
         failure = error;
         if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') throw error;
       }
@@ -144,8 +145,8 @@ async function removeStale(path: string, signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Whether a program listens on the socket. This check also finds a frozen program, because the kernel accepts
- * connections for it.
+ * Whether a program listens on the socket. A frozen program also counts as listening, because the kernel still accepts
+ * connections on the program's socket.
  */
 function isServed(path: string, signal: AbortSignal): Promise<boolean> {
   return runWithDeadline(`connecting to ${path}`, PROBE_TIMEOUT, signal, async (on) => {

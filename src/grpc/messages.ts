@@ -24,7 +24,7 @@ export const name = z.string().max(256);
  */
 const switchover = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/);
 
-/** A mandate identifies the switchover that sent the request. proto-loader represents a missing mandate as null. */
+/** A mandate identifies the switchover that sent the request. If a request has none, proto-loader gives null. */
 const mandate = z
   .object({
     switchover,
@@ -65,8 +65,8 @@ export const rejoinRequest = z.object({
 });
 
 /**
- * `wait_ms`: how long the server waits for a promotion. The limit is 10 s, so that the server does not wait long on
- * behalf of a dead client.
+ * `wait_ms`: how long the server waits for a promotion. The limit is only 10 s, because the client may die while the
+ * server waits.
  */
 export const probeRequest = z.object({ wait_ms: z.number().int().min(0).max(10_000) });
 

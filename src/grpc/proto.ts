@@ -32,8 +32,8 @@ function load(): grpc.ServiceDefinition {
 }
 
 /**
- * protobufjs generates code for each type of message when the first message of this type is sent or received. This
- * function generates all this code up front, which takes 25 ms. Otherwise the first switchover would generate the code
+ * protobufjs generates the code for a message type when the type is first used. This function uses every type once, so
+ * that all the code is generated in advance. That takes 25 ms. Otherwise the first switchover would generate the code
  * while clients wait.
  */
 function compile(definition: PackageDefinition): void {

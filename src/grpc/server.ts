@@ -32,7 +32,7 @@ export interface ApiServer extends Service {
 const SHUTDOWN_GRACE = 2_000;
 
 /** The maximum number of connections. `pgcm failover`, `pgcm status` and `pgcm cleanup` need far fewer. */
-const MOST_CONNECTIONS = 128;
+const MAX_CONNECTIONS = 128;
 
 /** Limits for one connection. The largest valid request is only a few hundred bytes. */
 const LIMITS: grpc.ServerOptions = {
@@ -40,7 +40,10 @@ const LIMITS: grpc.ServerOptions = {
   'grpc.max_concurrent_streams': 16,
 };
 
-/** Serves the failover API. If `node` does not implement a method, calls to it fail with the error `unsupported`. */
+/**
+ * Serves the failover API. If `node` does not implement a method, calls to that method fail with the error
+ * `unsupported`.
+ */
 export function apiServer(node: Partial<NodeService>, options: ApiServerOptions): ApiServer {
   let listens = (): void => undefined;
   const listening = new Promise<void>((resolve) => (listens = resolve));
@@ -118,7 +121,7 @@ function onFirstData(socket: Socket, receive: (socket: Socket) => void): void {
 
 /** Limits the number of TCP connections. There is no limit for connections over the unix socket. */
 class Connections {
-  readonly #limit = new ConnectionLimit(MOST_CONNECTIONS);
+  readonly #limit = new ConnectionLimit(MAX_CONNECTIONS);
   readonly #byPeer = new Map<string, Socket>();
 
   add(socket: Socket): void {
@@ -130,7 +133,8 @@ class Connections {
   }
 
   /**
-   * Marks a connection as busy with an authenticated RPC, so that it is not closed to make room for a new one.
+   * Marks a connection as busy while an authenticated RPC runs on it. When the connection limit is reached, busy
+   * connections are not closed to make room.
    * @param peer the address and port of the caller
    * @returns a function to call when the RPC has ended
    */

@@ -37,8 +37,9 @@ export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
   const metadata = new grpc.Metadata();
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
-  // Truncate the message, because it must fit into an HTTP/2 header. Truncating can split a UTF-16 surrogate pair, so
-  // replace any lone surrogate. Otherwise grpc-js would throw an exception that we cannot catch.
+  // Truncate the message, because it must fit into an HTTP/2 header. The cut can split a character that consists of two
+  // UTF-16 code units (a surrogate pair). Replace the leftover half, or grpc-js would throw an exception that we cannot
+  // catch.
   const details = describeError(error)
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');

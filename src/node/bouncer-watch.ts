@@ -24,7 +24,7 @@ const INTERVAL: Milliseconds = 5_000;
 export class BouncerWatch implements Service {
   readonly name = 'bouncer-watch';
   readonly #options: BouncerWatchOptions;
-  #news: BouncerNews = { kind: 'unknown' };
+  #lastResult: BouncerNews = { kind: 'unknown' };
   #answeredAt: Milliseconds | undefined;
 
   constructor(options: BouncerWatchOptions) {
@@ -32,7 +32,7 @@ export class BouncerWatch implements Service {
   }
 
   get news(): BouncerNews {
-    return this.#news;
+    return this.#lastResult;
   }
 
   /** The start time of the last check in which all PgBouncers answered. */
@@ -47,7 +47,7 @@ export class BouncerWatch implements Service {
       const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));
       const problems = answers.filter((problem) => problem !== undefined);
       if (problems.length === 0) this.#answeredAt = at;
-      this.#news = { kind: 'asked', problems };
+      this.#lastResult = { kind: 'asked', problems };
     } while ((await sleep(interval, signal)) === 'elapsed');
   }
 

@@ -5,8 +5,8 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 
 /**
- * Remembers the newest view of the cluster (its state as reported by the cluster manager). `addressOf` and `known`
- * return only addresses within route-allow, the option that restricts where clients may be sent.
+ * Remembers the newest view of the cluster (its state as reported by the cluster manager). The option route-allow
+ * restricts where clients may be sent. `addressOf` and `known` return only addresses that this option permits.
  */
 export class ClusterWatch {
   readonly #manager: Pick<ClusterManager, 'follow'>;

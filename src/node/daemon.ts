@@ -22,7 +22,7 @@ import { Publisher } from './publisher.js';
 import { Rejoin, type RejoinParts } from './rejoin.js';
 import { TopologyPublisher } from './topology-publisher.js';
 
-/** The options of `pgcm supervise`, and its clients for PostgreSQL, PgBouncer, etcd and the cluster manager. */
+/** What `pgcm supervise` needs: its options, and access to PostgreSQL, PgBouncer, etcd and the cluster manager. */
 export interface SuperviseSurroundings {
   readonly manager: ClusterManager;
   readonly postgres: Postgres;
@@ -38,7 +38,7 @@ export interface SuperviseSurroundings {
     ReplicationManagerOptions,
     'store' | 'seen' | 'replication' | 'wanted' | 'strict'
   >;
-  /** Returns the newest version of the entitlement record that this node has ever seen. */
+  /** Returns the newest entitlement record (the list of who may be promoted) that this node has ever seen. */
   readonly recordSeen: NodeService['recordSeen'];
   readonly evidence: RejoinParts['evidence'];
   readonly log: Log;
@@ -71,8 +71,8 @@ interface Publishing {
 }
 
 /**
- * ReplicationManager, which manages the synchronous standbys, sometimes waits for a slow CHECKPOINT. It gets this much
- * extra time before it is considered stuck.
+ * ReplicationManager, which manages the synchronous standbys, sometimes waits for a slow CHECKPOINT. So
+ * ReplicationManager gets this much extra time before it is considered stuck.
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 

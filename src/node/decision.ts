@@ -18,18 +18,18 @@ export interface Decision {
 }
 
 /**
- * On the node of the primary, `pgcm supervise` publishes a new route immediately. On the other nodes, it waits this
- * long, and writes only if the route is still wrong. This keeps a node with an outdated view from overwriting a correct
- * route.
+ * On the node of the primary, `pgcm supervise` publishes a new route immediately. On the other nodes, `pgcm supervise`
+ * waits this long, and writes only if the route is still wrong. The wait keeps a node with an outdated view from
+ * overwriting a correct route.
  */
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * After a local promotion, pgcm reuses the last view if it is at most this old. If that view shows that no other member
- * can be the primary, pgcm publishes the route at once. docs/decisions/0008-early-publishing.md explains why this is
- * safe.
+ * After a local promotion, pgcm may reuse the last view of the cluster. This is the maximum age of that view. If the
+ * view shows that no other member can be the primary, pgcm publishes the route at once.
+ * docs/decisions/0008-early-publishing.md explains why this is safe.
  */
-const RECENT: Milliseconds = 500;
+const MAX_VIEW_AGE: Milliseconds = 500;
 
 /** What `pgcm supervise` has observed about the role of the local PostgreSQL. */
 export interface WatchedRole {
@@ -40,8 +40,8 @@ export interface WatchedRole {
 }
 
 /**
- * The entitlement record, which lists who may be promoted. It is kept in etcd, and exists only if pgcm runs PostgreSQL:
- * natively, or with pgcm's own resource agent.
+ * The entitlement record, which lists who may be promoted. The record is kept in etcd. It exists only if pgcm itself is
+ * the cluster manager, or if the cluster uses pgcm's own resource agent.
  */
 export interface WatchedRecord {
   /** Whether the record exists. Without a record, pgcm itself never promotes a member. */
@@ -52,15 +52,15 @@ export interface WatchedRecord {
    */
   readonly claimedByUs: boolean;
   /**
-   * Whether the record names this node as the primary, and its timeline matches that of the local PostgreSQL. False
-   * while a member is being promoted.
+   * Whether the record names this node as the primary, and has the same timeline as the local PostgreSQL. False while a
+   * member is being promoted.
    */
   readonly confirmsUs: boolean;
 }
 
 /**
- * What `pgcm supervise` knows first-hand about a promotion on this node. It relies on this until the cluster manager
- * reports the promotion.
+ * Tracks a promotion on this node that `pgcm supervise` has observed itself. pgcm relies on this observation until the
+ * cluster manager reports the promotion.
  */
 export class OwnPromotion {
   readonly #role: WatchedRole;
@@ -84,8 +84,8 @@ export class OwnPromotion {
   }
 
   /**
-   * Whether etcd has an entitlement record. If it does, pgcm learns of a promotion from the record. It then need not
-   * poll PostgreSQL and the cluster manager, which would slow the promotion down.
+   * Whether etcd has an entitlement record. If so, pgcm learns of a promotion from the record, and does not have to
+   * poll PostgreSQL and the cluster manager. Polling would slow the promotion down.
    */
   get hasRecord(): boolean {
     return this.#record.exists;
@@ -99,12 +99,12 @@ export class OwnPromotion {
   wanted(topology: Topology, began: Milliseconds, local: string): Wanted {
     const since = this.#role.promotedSince;
     const { primary } = topology;
-    // Only a view that was requested after the promotion can confirm it. An older view may be left over from the
-    // previous time that this node was the primary.
+    // A view can confirm the promotion only if the view was requested after the promotion. An older view may be left
+    // over from the previous time that this node was the primary.
     const isLater = since !== undefined && began >= since;
     const isShown = primary.kind === 'one' && primary.name === local;
     if (this.isConfirmed && !(isShown && isLater)) return { kind: 'primary', name: local, early: true };
-    const promotedHere = since !== undefined && (isLater || monotonic() - began <= RECENT);
+    const promotedHere = since !== undefined && (isLater || monotonic() - began <= MAX_VIEW_AGE);
     const wanted = wantedPrimary(topology, local, { promotedHere });
     // Once the cluster manager reports the promotion, trust only its view.
     // Otherwise pgcm could publish this node as the primary even after its PostgreSQL has stopped.
@@ -114,8 +114,9 @@ export class OwnPromotion {
 }
 
 /**
- * Decides what should be published, according to one view of the cluster. The published route stays if there is no
- * quorum, no primary, or more than one primary. For clients, it is better to wait than to be sent to the wrong server.
+ * Decides what should be published, according to one view of the cluster. The published route stays unchanged if there
+ * is no quorum, no primary, or more than one primary. For clients, it is better to wait than to be sent to the wrong
+ * server.
  *
  * There is one exception. After a local promotion, pgcm can publish this node's address while the view still shows no
  * primary. This requires quorum, and every other member must be a standby, stopped, or safely offline (shut down or

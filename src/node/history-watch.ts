@@ -24,7 +24,7 @@ export interface HistoryWatchOptions {
 }
 
 const INTERVAL: Milliseconds = 15_000;
-const INTEREST: Milliseconds = 600_000;
+const IDLE_AFTER: Milliseconds = 600_000;
 
 /**
  * Counts finished switchovers for the metrics. `pgcm failover` exits too soon to be scraped, but it adds a report to
@@ -36,7 +36,7 @@ export class HistoryWatch implements Service {
   readonly outcomes = new Tally<string>(switchoverOutcomes);
   readonly #options: HistoryWatchOptions;
   readonly #scrapedAt = new Latest<Milliseconds>(-Infinity);
-  #after: Revision | undefined;
+  #lastRevision: Revision | undefined;
   #last: SwitchoverReport | undefined;
   readonly #problems = new LogOnce();
 
@@ -61,7 +61,7 @@ export class HistoryWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL, interest = INTEREST } = this.#options;
+    const { interval = INTERVAL, interest = IDLE_AFTER } = this.#options;
     let readAt = -Infinity;
     while (!signal.aborted) {
       const wait = readAt + interval - monotonic();
@@ -78,12 +78,12 @@ export class HistoryWatch implements Service {
     const { history, timeout, log } = this.#options;
     try {
       const { reports, revision } = await runWithDeadline('reading the history', timeout, signal, (on) =>
-        history.since(this.#after, on),
+        history.since(this.#lastRevision, on),
       );
-      if (this.#after !== undefined && revision >= this.#after)
+      if (this.#lastRevision !== undefined && revision >= this.#lastRevision)
         for (const report of reports) this.#count(report);
       this.#last = reports.at(-1) ?? this.#last;
-      this.#after = revision;
+      this.#lastRevision = revision;
       this.#problems.settle('history');
     } catch (thrown) {
       const error = describeError(thrown);
@@ -97,8 +97,8 @@ export class HistoryWatch implements Service {
   }
 
   /**
-   * A report from another version of pgcm may have an outcome that this version does not know. Such an outcome is
-   * counted as `unexpected`, so that it does not add a label value to the metric.
+   * A report from another version of pgcm may have an outcome that this version does not know. Unknown outcomes are
+   * counted as `unexpected`, so that the metric keeps a fixed set of label values.
    */
   #count({ outcome }: SwitchoverReport): void {
     const known = (switchoverOutcomes as readonly string[]).includes(outcome);

@@ -86,7 +86,7 @@ async function check(part: string, signal: AbortSignal, ask: Ask): Promise<PartH
 /**
  * Queries all parts in parallel to collect the facts that the pre-switchover checks need. If a part fails, the result
  * contains its error.
- * @param questions lets concurrent inspections share one request to each part
+ * @param questions merges identical requests, so that concurrent inspections query each part only once
  */
 export async function inspectNode(
   { manager, postgres, bouncers }: AskedParts,

@@ -31,9 +31,10 @@ const INTERVAL: Milliseconds = 15_000;
 const TIMEOUT: Milliseconds = 30_000;
 
 /**
- * Cleans up after a switchover that died: withdraws its request to the cluster manager to move the primary. A running
- * switchover holds the failover lock in etcd, so a switchover without this lock counts as dead. This class runs in
- * every `pgcm supervise`, so any surviving node can do the cleanup.
+ * Cleans up after dead switchovers. A switchover asks the cluster manager to move the primary. If the switchover then
+ * dies, this class withdraws the move request. A running switchover holds the failover lock in etcd, so a switchover
+ * without this lock counts as dead. This class runs in every `pgcm supervise`, so any surviving node can do the
+ * cleanup.
  */
 export class Janitor implements Service {
   readonly name = 'janitor';
@@ -71,8 +72,8 @@ export class Janitor implements Service {
   async #sweep(signal: AbortSignal): Promise<void> {
     const { manager, lock, etcdTimeout } = this.#options;
     // Read the requests first, and then the lock. A switchover holds the lock when it makes its request. So if the
-    // sender of a request no longer holds the lock, the sender is dead. In the opposite order, a switchover that begins
-    // between the two reads would seem dead.
+    // sender of a request no longer holds the lock, the sender is dead. If the lock were read first, a switchover that
+    // begins between the two reads would seem dead.
     const at = monotonic();
     const moves = await manager.leftovers(signal);
     this.#seen = { moves: moves.length, at };
@@ -84,8 +85,8 @@ export class Janitor implements Service {
       lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
-    // All unnamed requests have the same id, so a new one looks like an old one. To be safe, withdraw an unnamed
-    // request only if its switchover seemed dead in two checks in a row.
+    // All requests without a switchover id share the id UNNAMED, so a new one looks like an old one. To be safe,
+    // withdraw an unnamed request only if its switchover seemed dead in two checks in a row.
     const expired = orphans.filter((id) => id !== UNNAMED || this.#orphansBefore.has(id));
     this.#orphansBefore = new Set(orphans);
     for (const id of expired) await this.#remove(id, signal);

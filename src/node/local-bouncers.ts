@@ -20,7 +20,7 @@ export interface LocalBouncersOptions {
   readonly primary: () => Address | undefined;
 }
 
-/** The timeout for the health check of a proxy. This check includes the proxy's PgBouncers. */
+/** The timeout for the health check of a proxy. The proxy checks its PgBouncers within this time, too. */
 const PROXY_TIMEOUT: Milliseconds = 2_000;
 
 /**
@@ -48,7 +48,7 @@ export class LocalBouncers {
    */
   async pause(order: PauseOrder, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
-    const done = await asked(() => proxy.pause(order, undefined, signal));
+    const done = await tryProxy(() => proxy.pause(order, undefined, signal));
     if (!done) await keeper.pause(order, this.primary, signal);
   }
 
@@ -58,7 +58,7 @@ export class LocalBouncers {
     // `keeper` may have paused the clients before the proxy started. End that pause first, or `keeper` would send PAUSE
     // again.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
-    const done = await asked(() => proxy.resume(target, timeout, undefined, signal));
+    const done = await tryProxy(() => proxy.resume(target, timeout, undefined, signal));
     // Resume even if `keeper.paused` is false: supervise forgets a pause when it is restarted.
     if (!done) await keeper.resume(target, timeout, signal);
   }
@@ -66,7 +66,7 @@ export class LocalBouncers {
   /** The id of the proxy on this node, or empty if none runs. @throws PgcmError if the proxy does not answer in time */
   async proxyId(signal: AbortSignal): Promise<string> {
     let id = '';
-    await asked(async () => {
+    await tryProxy(async () => {
       id = (await this.#options.proxy.healthCheck(PROXY_TIMEOUT, signal)).node;
     });
     return id;
@@ -74,11 +74,12 @@ export class LocalBouncers {
 }
 
 /**
- * Sends a request to the proxy. Throws if the proxy hangs or refuses: supervise must not bypass it in these cases.
- * @returns false if no proxy is listening or the proxy cannot reach PgBouncer (`unavailable`), or if the proxy does not
- * know the request (`unsupported`). The caller can then talk to PgBouncer directly.
+ * Sends a request to the proxy. Throws if the proxy hangs or refuses, because `pgcm supervise` must not bypass the
+ * proxy in these cases.
+ * @returns false if the caller may talk to PgBouncer directly. Two error codes allow this. `unavailable`: no proxy is
+ * listening, or the proxy cannot reach PgBouncer. `unsupported`: the proxy does not know the request.
  */
-async function asked(ask: () => Promise<void>): Promise<boolean> {
+async function tryProxy(ask: () => Promise<void>): Promise<boolean> {
   try {
     await ask();
     return true;

@@ -3,14 +3,14 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { runWithDeadline } from '../util/deadline.js';
 
-/** A read of the failover lock is valid for this long, counted from the start of the read. */
-const GOOD_FOR: Milliseconds = 1_000;
+/** How long a check of the failover lock stays valid. The time counts from when the request to etcd began. */
+const CHECK_VALID_FOR: Milliseconds = 1_000;
 
-/** The result of a successful check: a moment ago, the failover lock allowed the request. */
+/** The result of a successful check: a moment ago, the sender was allowed to make this request. */
 export interface Granted {
   /**
-   * Call this right before you carry out the request. It reads the failover lock again if the last read is older than
-   * GOOD_FOR, for example because this process was frozen.
+   * Call this right before you carry out the request. If the last check is older than CHECK_VALID_FOR, this method
+   * checks the failover lock again. That can happen if this process was frozen, for example.
    * @throws PgcmError with the code `lock-lost`, `unavailable` or `timed-out`
    */
   stillGood(): Promise<void>;
@@ -30,7 +30,10 @@ export class MandateGate {
     this.#timeout = timeout;
   }
 
-  /** Checks the lock. Use this if you carry out the request immediately. @throws PgcmError like `Granted.stillGood` */
+  /**
+   * Checks the lock. Use this if you carry out the request immediately.
+   * @throws PgcmError with the same codes as `Granted.stillGood`
+   */
   async pass(whom: OnBehalfOf, signal: AbortSignal): Promise<void> {
     await (await this.open(whom, signal)).stillGood();
   }
@@ -38,14 +41,14 @@ export class MandateGate {
   /**
    * Like `pass`, but lets you do other work while the lock is being read. Call `stillGood` on the result right before
    * you carry out the request.
-   * @throws PgcmError like `Granted.stillGood`
+   * @throws PgcmError with the same codes as `Granted.stillGood`
    */
   async open(whom: OnBehalfOf, signal: AbortSignal): Promise<Granted> {
     let began = await this.#read(whom, signal);
     return {
       stillGood: async () => {
-        // If every read takes longer than GOOD_FOR, this loop continues until the caller gives up.
-        while (monotonic() - began > GOOD_FOR) began = await this.#read(whom, signal);
+        // If every read takes longer than CHECK_VALID_FOR, this loop continues until the caller gives up.
+        while (monotonic() - began > CHECK_VALID_FOR) began = await this.#read(whom, signal);
       },
     };
   }

@@ -23,7 +23,7 @@ export interface SuperviseMetricsSources {
 }
 
 /** The quorum metric is omitted if the cluster manager's last answer is older than this. */
-const OLDEST_LOOK: Milliseconds = 10_000;
+const MAX_VIEW_AGE: Milliseconds = 10_000;
 
 export function superviseMetrics(sources: SuperviseMetricsSources): readonly Metric[] {
   return [...clusterMetrics(sources), ...ofNode(sources), ...ofEntitlement(sources)];
@@ -40,7 +40,7 @@ function quorum({ cluster }: Pick<SuperviseMetricsSources, 'cluster'>): Metric {
   return gauge(
     'pgcm_cluster_quorum',
     'Whether this node has quorum. Missing if the cluster manager does not answer.',
-    () => cluster.recent(OLDEST_LOOK)?.topology.quorum,
+    () => cluster.recent(MAX_VIEW_AGE)?.topology.quorum,
   );
 }
 

@@ -48,7 +48,7 @@ function describeMember({ name, role, syncState, online, unclean, barred }: Memb
 
 /**
  * Verifies that the standby is synchronous now. The information from the cluster manager can be a few seconds old. So
- * this function checks `senders`, the rows of pg_stat_replication on the primary. It matches the standby by
+ * this function checks `senders`, the rows of pg_stat_replication on the primary. The standby's row is found by
  * application_name or by address.
  * @throws PgcmError with the code `no-sync-standby` if the standby is not streaming synchronously
  */

@@ -42,7 +42,7 @@ export class NodeAnswers {
 
   primary(): HealthAnswer {
     const { publisher, cluster } = this.#known;
-    const why = this.#whyNot(false) ?? this.#notChosen();
+    const why = this.#whyNot(false) ?? this.#whyOtherPrimary();
     if (why !== undefined) return no(why);
     const local = publisher.localName ?? '';
     const address = cluster.known(local);
@@ -62,11 +62,13 @@ export class NodeAnswers {
     const { replication: news } = this.#known.postgres;
     if (news.kind === 'unknown') return no(`it is not known whether this standby receives WAL: ${news.why}`);
     const age = monotonic() - news.at;
-    if (age > OLDEST_HEARD) return no(`this standby last reported its replication state ${shown(age)} ago`);
+    if (age > OLDEST_HEARD)
+      return no(`this standby last reported its replication state ${formatAge(age)} ago`);
     const { receiving, lag } = news.replication;
     if (!receiving) return no('a standby that receives no WAL now');
     if (lag === undefined) return no('a standby whose lag is not known yet');
-    if (lag > mostLag) return no(`a standby that is ${lag} bytes behind, more than ${formatSize(mostLag)}`);
+    if (lag > mostLag)
+      return no(`a standby that is ${lag} bytes behind (the limit is ${formatSize(mostLag)})`);
     return yes(`a standby that is ${lag} bytes behind`);
   }
 
@@ -114,7 +116,7 @@ export class NodeAnswers {
     if (news.kind === 'never-asked') return 'PostgreSQL was not asked yet';
     if (news.kind === 'silent') return `PostgreSQL does not answer: ${news.why}`;
     const age = monotonic() - news.at;
-    if (age > OLDEST_HEARD) return `PostgreSQL last answered ${shown(age)} ago`;
+    if (age > OLDEST_HEARD) return `PostgreSQL last answered ${formatAge(age)} ago`;
     if (news.inRecovery !== standby)
       return standby
         ? 'not a standby: PostgreSQL is not in recovery'
@@ -123,12 +125,12 @@ export class NodeAnswers {
   }
 
   /**
-   * Returns an error message if the cluster manager reports another node as primary. This check is skipped if the
-   * entitlement record confirms that this node was promoted.
+   * Returns an error message if the cluster manager reports another node as the primary, or several primaries. This
+   * check is skipped if the entitlement record confirms that this node was promoted.
    */
-  #notChosen(): string | undefined {
+  #whyOtherPrimary(): string | undefined {
     if (this.#known.publisher.isConfirmed) return undefined;
-    const primary = this.#look()?.primary;
+    const primary = this.#recentTopology()?.primary;
     if (primary?.kind === 'several')
       return `the cluster manager names several primaries: ${primary.names.join(', ')}`;
     return primary?.kind === 'one' && primary.name !== this.#known.publisher.localName
@@ -137,10 +139,10 @@ export class NodeAnswers {
   }
 
   #member(): Member | undefined {
-    return this.#look()?.members.find(({ name }) => name === this.#known.publisher.localName);
+    return this.#recentTopology()?.members.find(({ name }) => name === this.#known.publisher.localName);
   }
 
-  #look(): Topology | undefined {
+  #recentTopology(): Topology | undefined {
     return this.#known.cluster.recent(OLDEST_HEARD)?.topology;
   }
 }
@@ -157,15 +159,15 @@ export function clusterReady(
 }
 
 /**
- * Returns undefined if this node is known to have quorum, and otherwise the problem. If this node has lost quorum, the
- * other nodes might have promoted another primary.
+ * Returns undefined if this node is known to have quorum. Otherwise returns an error message. Quorum matters: if this
+ * node has lost it, the other nodes might have promoted another primary.
  */
 function whyNoQuorum(cluster: Pick<ClusterWatch, 'recent'>): string | undefined {
   const look = cluster.recent(OLDEST_HEARD)?.topology;
-  if (look === undefined) return `the cluster manager did not answer in the last ${shown(OLDEST_HEARD)}`;
+  if (look === undefined) return `the cluster manager did not answer in the last ${formatAge(OLDEST_HEARD)}`;
   return look.quorum ? undefined : 'this partition of the cluster has no quorum';
 }
 
-function shown(age: Milliseconds): string {
+function formatAge(age: Milliseconds): string {
   return formatDuration(Math.round(age));
 }

@@ -145,17 +145,18 @@ export class SuperviseNode implements NodeService {
     const { manager, cluster, postgres } = this.#parts;
     const local = await manager.localName(signal);
     const recent = cluster.recent(RECENT);
-    // `recent` comes from a cache, and can be more than a second old. If it shows a suitable target and this node is
-    // the primary, use it: the target is verified again before the move. Otherwise, ask the cluster manager for the
-    // current state, because a standby may have become ready in the meantime.
+    // `recent` comes from a cache, and can be more than a second old. Use this cached view if it shows a suitable
+    // target, and shows this node as the primary. That is safe, because the target is verified again before the move.
+    // In all other cases, ask the cluster manager for the current state, because a standby may have become ready in the
+    // meantime.
     const seen = recent && findTarget(recent.topology, member);
     const isEnough = seen && cluster.known(seen.name) !== undefined && isPrimary(local, recent.topology);
     const view = isEnough ? recent : await manager.look(signal);
     const { name } = moveTarget(view.topology, member);
     const address = cluster.addressOf(name, view);
     const isHere = isPrimary(local, view.topology);
-    // Normally, the target must be a streaming synchronous standby. If asynchronous targets are allowed,
-    // `manager.switchover` waits for the target to catch up instead.
+    // Normally, the target must be a streaming synchronous standby. If asynchronous targets are allowed, skip this
+    // check: `manager.switchover` then waits for the target to catch up.
     if (isHere && view.topology.asyncTargets !== true) {
       requireStreamingSync(name, address, await postgres.senders(signal));
     }

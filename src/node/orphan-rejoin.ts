@@ -32,31 +32,31 @@ export interface OrphanRejoinOptions {
 }
 
 const INTERVAL: Milliseconds = 5_000;
-/** The new primary is looked up in the cached cluster state, which must not be older than this. */
-const RECENT: Milliseconds = 5_000;
+/** The maximum age of the cached cluster state that is used to find the new primary. */
+const MAX_VIEW_AGE: Milliseconds = 5_000;
 /** How long PostgreSQL may take to start as a standby. */
 const REJOIN_TIMEOUT: Milliseconds = 30_000;
 /** How long to keep trying to restart the old primary after the failover lock is released. */
 const GIVE_UP_AFTER: Milliseconds = 120_000;
 
 /** A switchover that moves the primary away from this node. */
-interface Served {
+interface TrackedSwitchover {
   readonly switchover: string;
   /** When `pgcm supervise` first saw that the failover lock was free. Undefined until then. */
   lockLostAt: Milliseconds | undefined;
 }
 
 /**
- * Starts the old primary as a standby if `pgcm failover` died before its `rejoin` step. Otherwise PostgreSQL on this
- * node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has not
- * diverged from the new primary.
+ * Starts the old primary as a standby if `pgcm failover` died before its `rejoin` step. Without this class, PostgreSQL
+ * on this node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has
+ * not diverged from the new primary.
  *
  * This class learns of a switchover when that switchover asks this node to run a checkpoint or to move the primary.
  */
 export class OrphanRejoin implements Service {
   readonly name = 'orphan-rejoin';
   readonly #options: OrphanRejoinOptions;
-  #served: Served | undefined;
+  #served: TrackedSwitchover | undefined;
   readonly #problems = new LogOnce();
 
   constructor(options: OrphanRejoinOptions) {
@@ -64,8 +64,8 @@ export class OrphanRejoin implements Service {
   }
 
   /**
-   * Call this when a switchover is about to move the primary away from this node. An earlier switchover is then
-   * forgotten.
+   * Call this when a switchover is about to move the primary away from this node. This class tracks only the latest
+   * switchover.
    */
   serves({ switchover, noRejoin }: Pick<Mandate, 'switchover' | 'noRejoin'>): void {
     this.#served = noRejoin === true ? undefined : { switchover, lockLostAt: undefined };
@@ -88,7 +88,7 @@ export class OrphanRejoin implements Service {
   }
 
   /** @returns true if this switchover needs no further action */
-  async #check(served: Served, signal: AbortSignal): Promise<boolean> {
+  async #check(served: TrackedSwitchover, signal: AbortSignal): Promise<boolean> {
     const { lock, history, etcdTimeout } = this.#options;
     const bounded = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
       runWithDeadline(what, etcdTimeout, signal, work);
@@ -96,7 +96,7 @@ export class OrphanRejoin implements Service {
     if ((await bounded('reading the failover lock', (on) => lock.owner(on))) !== undefined) return false;
     served.lockLostAt ??= monotonic();
     const { reports } = await bounded('reading the reports', (on) => history.list(on));
-    if (reports.some((report) => report.id === served.switchover && settled(report))) return true;
+    if (reports.some((report) => report.id === served.switchover && rejoinStepSucceeded(report))) return true;
     const overlong = overdue(served);
     switch (await this.#role(signal)) {
       case 'standby':
@@ -119,9 +119,9 @@ export class OrphanRejoin implements Service {
   }
 
   /** @returns false if the new primary is not known yet */
-  async #rejoin({ switchover }: Served, signal: AbortSignal): Promise<boolean> {
+  async #rejoin({ switchover }: TrackedSwitchover, signal: AbortSignal): Promise<boolean> {
     const { rejoin, pass, localName, cluster, log } = this.#options;
-    const finding = cluster.recent(RECENT)?.topology.primary;
+    const finding = cluster.recent(MAX_VIEW_AGE)?.topology.primary;
     if (finding?.kind !== 'one' || finding.name === (await localName(signal))) return false;
     const primary = { name: finding.name, address: cluster.addressOf(finding.name) };
     log.warn(
@@ -144,11 +144,11 @@ export class OrphanRejoin implements Service {
   }
 }
 
-function overdue({ lockLostAt }: Served): boolean {
+function overdue({ lockLostAt }: TrackedSwitchover): boolean {
   return lockLostAt !== undefined && monotonic() - lockLostAt > GIVE_UP_AFTER;
 }
 
-/** Whether the switchover itself has started the old primary as a standby, or was told not to do that. */
-function settled({ steps }: SwitchoverReport): boolean {
+/** Whether the switchover has itself started the old primary as a standby, or was told to leave it stopped. */
+function rejoinStepSucceeded({ steps }: SwitchoverReport): boolean {
   return steps.some(({ name, error }) => name === reportedSteps.rejoin && error === '');
 }

@@ -39,7 +39,7 @@ export type ReplicaNews =
 const INTERVAL: Milliseconds = 250;
 
 /** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
-const EXPECTING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
+const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 10,
   span: 60_000,
 };
@@ -68,8 +68,8 @@ export class PostgresMonitor implements Service {
   #checkReplicationAt: Milliseconds = 0;
   #answeredAt: Milliseconds | undefined;
   /**
-   * The timeline that PostgreSQL followed as a standby. It is undefined until the monitor sees PostgreSQL as a standby,
-   * and `settle()` clears it after a promotion.
+   * The timeline that PostgreSQL followed as a standby. Undefined until the monitor sees PostgreSQL as a standby. After
+   * a promotion, `settle()` resets it to undefined.
    */
   #standbyTimeline: number | undefined;
   #promotedSince: Milliseconds | undefined;
@@ -142,11 +142,11 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Called when PostgreSQL is about to be promoted. The monitor then polls faster until it sees the promotion, or for
-   * one minute at most.
+   * Called when PostgreSQL is about to be promoted. The monitor then polls faster until it sees the promotion, but for
+   * no longer than one minute.
    */
   expectPromotion(): void {
-    this.#expectingUntil = monotonic() + EXPECTING.span;
+    this.#expectingUntil = monotonic() + FAST_POLLING.span;
   }
 
   /** Triggers an immediate check. Called when PostgreSQL may have stopped or been promoted. */
@@ -181,8 +181,9 @@ export class PostgresMonitor implements Service {
       await this.#checkReplication(signal);
       this.#options.onTurn?.();
       // Back off if the check was slow, so that fast polling does not delay the promotion itself.
-      const often = Math.min(INTERVAL, Math.max(EXPECTING.interval, 2 * took));
-      // A failed check closes the connection, and a closed connection triggers `now()`. Discard that wake-up.
+      const often = Math.min(INTERVAL, Math.max(FAST_POLLING.interval, 2 * took));
+      // A failed check closes the connection, which triggers `now()`. Discard that wake-up. Otherwise this loop would
+      // repeat the check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       await this.#checkNow.wait(monotonic() < this.#expectingUntil ? often : INTERVAL, signal);
     }
@@ -248,9 +249,9 @@ export class PostgresMonitor implements Service {
   }
 
   /**
-   * Queries the data directory's path and the system identifier at startup and after each role change, because the data
-   * may have been replaced, for example by pg_basebackup. These queries are slower, so they run in their own loop and
-   * do not delay the other checks.
+   * Queries the path of the data directory and the system identifier at startup. Repeats the queries after each role
+   * change, because the data may have been replaced, for example by pg_basebackup. These queries are slower than the
+   * other checks, so they run in their own loop.
    */
   async #readFacts(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;

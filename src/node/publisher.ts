@@ -54,11 +54,12 @@ export interface PublisherOptions {
   readonly onTurn?: () => void;
 }
 
-/** An attempt to get a view of the cluster, and the published route that was known when the attempt began. */
+/** The result of one attempt to get a view of the cluster, extended by the field `before`. */
 type Look = ViewAttempt & {
   /**
-   * The route as it was known when the attempt began. A new route is written only if etcd still holds this one. So an
-   * old view can never overwrite a newer route, even if this process was frozen for a long time.
+   * The route as it was known when the attempt began. A new route is written only if the route in etcd still equals
+   * `before`. So a route from an old view can never overwrite a newer route, even if this process was frozen for a long
+   * time.
    */
   readonly before: RouteReading | undefined;
 };
@@ -69,7 +70,7 @@ export class Publisher implements Service {
   readonly #options: PublisherOptions;
   readonly #promotion: OwnPromotion;
   readonly #problems = new LogOnce();
-  /** Recent values of the route, oldest first. They show which route was known when a view was requested. */
+  /** Recent values of the route, oldest first. Used to find out which route was known when a view was requested. */
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
   #publishedAt: Milliseconds | undefined;
   #newest: Look | undefined;
@@ -80,14 +81,16 @@ export class Publisher implements Service {
    * A counter that increases when etcd reports a route, and when PostgreSQL changes its role. If a failed write is
    * waiting to be retried, an increase triggers the retry at once.
    */
-  readonly #news = new Latest(0);
+  readonly #changeCount = new Latest(0);
   /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
   /**
-   * Tracks how long another node has been the primary without being published. Normally, that node publishes its own
-   * address.
+   * Set while another node is the primary, but the route does not point to that node yet. `since` is when this process
+   * noticed the mismatch. Normally, the primary's node corrects the route itself.
    */
-  #difference: { readonly name: string; readonly revision: bigint; readonly since: Milliseconds } | undefined;
+  #routeMismatch:
+    | { readonly name: string; readonly revision: bigint; readonly since: Milliseconds }
+    | undefined;
   #localName: string | undefined;
   #loggedPrimary: string | undefined;
 
@@ -135,12 +138,12 @@ export class Publisher implements Service {
   }
 
   /**
-   * Called when the role of PostgreSQL on this node has changed, and when the entitlement record confirms this node as
-   * the primary. First tries to publish the route from the cached view, and then requests a new view.
+   * Tries to publish the route from the cached view, and then requests a new view. Called in two cases: the role of the
+   * local PostgreSQL has changed, or the entitlement record has confirmed this node as the primary.
    */
   hurry(): void {
     this.#isUrgent = true;
-    this.#news.set(this.#news.value + 1);
+    this.#changeCount.set(this.#changeCount.value + 1);
     this.#decideAgain.now();
     // Request a view now only if none is cached. Otherwise the publishing loop tries the cached view first, which is
     // faster.
@@ -151,14 +154,17 @@ export class Publisher implements Service {
     const { routes, cluster, manager } = this.#options;
     const onReading = (reading: RouteReading): void => {
       this.#remember(reading);
-      this.#news.set(this.#news.value + 1);
+      this.#changeCount.set(this.#changeCount.value + 1);
       manager.hint('outdated');
     };
     const written = (): Revision | undefined => this.published && revisionOf(this.published);
     const [failure] = await runServices(
       [
         { name: `following ${routes.key}`, run: (on) => routes.follow(onReading, on, written) },
-        { name: 'following the cluster manager', run: (on) => cluster.follow((seen) => this.#see(seen), on) },
+        {
+          name: 'following the cluster manager',
+          run: (on) => cluster.follow((seen) => this.#onViewAttempt(seen), on),
+        },
         { name: 'publishing', run: (on) => this.#publishForever(on) },
       ],
       signal,
@@ -166,7 +172,7 @@ export class Publisher implements Service {
     if (failure !== undefined) throw failure.error;
   }
 
-  #see(attempt: ViewAttempt): void {
+  #onViewAttempt(attempt: ViewAttempt): void {
     const known = this.#readings.findLastIndex(({ heardAt }) => heardAt < attempt.began);
     this.#newest = { ...attempt, before: this.#readings[known]?.reading };
     this.#readings = this.#readings.slice(Math.max(known, 0));
@@ -179,7 +185,7 @@ export class Publisher implements Service {
       const isUrgent = this.#isUrgent;
       this.#isUrgent = false;
       if (this.#newest !== undefined) {
-        const isRight = await this.#turn(this.#usable(this.#newest), signal);
+        const isRight = await this.#decideAndPublish(this.#usable(this.#newest), signal);
         const waitsForRecord = !isRight && this.#promotion.isAboutToBeConfirmed;
         if (isUrgent) this.#options.manager.hint(isRight || waitsForRecord ? 'outdated' : 'clients-wait');
         if (isUrgent && waitsForRecord) this.#isUrgent = true;
@@ -191,7 +197,8 @@ export class Publisher implements Service {
 
   /**
    * Chooses which view of the cluster to use. Once the entitlement record confirms this node's promotion, the route is
-   * published even if the last attempt to get a view failed. In that case, an older view shows who the members are.
+   * published even if the last attempt to get a view failed. In that case, the list of members comes from the last
+   * successful attempt.
    */
   #usable(newest: Look): Look {
     return newest.kind === 'failed' && this.#promotion.isConfirmed ? (this.#seen ?? newest) : newest;
@@ -201,9 +208,9 @@ export class Publisher implements Service {
    * Finds the primary in the given view, and publishes its address.
    * @returns whether the published route is right, as far as this process knows
    */
-  async #turn(look: Look, signal: AbortSignal): Promise<boolean> {
+  async #decideAndPublish(look: Look, signal: AbortSignal): Promise<boolean> {
     const { writer, manager, retryInterval } = this.#options;
-    const { value: news } = this.#news;
+    const { value: news } = this.#changeCount;
     let decision: Decision;
     try {
       decision = await this.#decide(look, signal);
@@ -214,7 +221,7 @@ export class Publisher implements Service {
     const { wanted } = decision;
     if (wanted.kind === 'keep') {
       this.#warn(events.clusterManagerError, wanted.why);
-      this.#difference = undefined;
+      this.#routeMismatch = undefined;
       writer.observe(decision);
       return false;
     }
@@ -225,13 +232,14 @@ export class Publisher implements Service {
       if (this.#problems.settle('publishing')) {
         this.#options.log.info(events.publishRecovered, { node: wanted.name });
       }
-      // If the route or PostgreSQL's role has changed meanwhile, the next pass of the loop has to handle that.
-      if (isRight && this.#news.value === news) manager.hint('published');
+      // Report 'published' only if neither the route nor PostgreSQL's role has changed during this pass. After a
+      // change, the next pass of the loop still has work to do.
+      if (isRight && this.#changeCount.value === news) manager.hint('published');
       return isRight;
     } catch (error) {
       if (signal.aborted) return false;
       this.#warn(events.publishError, describeError(error), { next_try: formatDuration(retryInterval) });
-      if (this.#news.value === news) await this.#news.changed(retryInterval, signal);
+      if (this.#changeCount.value === news) await this.#changeCount.changed(retryInterval, signal);
       manager.hint('publishing-failed');
       return false;
     }
@@ -244,7 +252,7 @@ export class Publisher implements Service {
     return { topology, wanted: this.#promotion.wanted(topology, look.began, this.#localName) };
   }
 
-  /** @returns whether the published route has the address of this primary now */
+  /** @returns whether the published route now points to the member `name` */
   async #publish(
     { name, early }: { readonly name: string; readonly early: boolean },
     decision: Decision,
@@ -254,13 +262,13 @@ export class Publisher implements Service {
     const { cluster, routes, writer, etcdTimeout, log } = this.#options;
     const address = cluster.addressOf(name);
     if (before === undefined) {
-      // The route was still unknown when this view was taken, so the route may be newer than the view. Read the route,
-      // and wait for the next view.
+      // This process did not know the route yet when it requested this view. So the route in etcd may be newer than the
+      // view. Read the route, and wait for the next view.
       await this.#readAgain(before, signal);
       return false;
     }
     if (leadsTo(this.published ?? before, address)) {
-      this.#difference = undefined;
+      this.#routeMismatch = undefined;
       return true;
     }
     const expected = revisionOf(before);
@@ -288,7 +296,7 @@ export class Publisher implements Service {
       early,
       look_age: formatDuration(age),
     });
-    this.#difference = undefined;
+    this.#routeMismatch = undefined;
     return true;
   }
 
@@ -301,9 +309,9 @@ export class Publisher implements Service {
   }
 
   /**
-   * Caches `reading`, but only if the cached route is still `before`. Otherwise the etcd watch has delivered a route in
-   * the meantime, possibly a newer one from another process. That route must be kept, because the watch will not
-   * deliver it again.
+   * Caches `reading`, but only if the cached route is still `before`. If the cached route has changed, the etcd watch
+   * has delivered it in the meantime, and it may be a newer route from another process. The watch's route must be kept,
+   * because the watch will not deliver it again.
    */
   #rememberUnlessChanged(reading: RouteReading, before: RouteReading | undefined): void {
     if (this.published === before) this.#remember(reading);
@@ -321,16 +329,16 @@ export class Publisher implements Service {
 
   /**
    * Whether this process may write the route now. On the primary, `pgcm supervise` writes immediately. On the other
-   * nodes, it writes only if the route is still wrong after PRIMARY_HEAD_START. If `pgcm supervise` runs on separate
-   * hosts instead of the database hosts, every instance writes immediately, and etcd accepts only the first write.
+   * nodes, it writes only if the route is still wrong after PRIMARY_HEAD_START. In remote mode, `pgcm supervise` does
+   * not run on the database hosts. Then every instance writes immediately, and etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;
     const now = monotonic();
-    if (this.#difference?.name !== name || this.#difference.revision !== revision) {
-      this.#difference = { name, revision, since: now };
+    if (this.#routeMismatch?.name !== name || this.#routeMismatch.revision !== revision) {
+      this.#routeMismatch = { name, revision, since: now };
     }
-    return now - this.#difference.since >= PRIMARY_HEAD_START;
+    return now - this.#routeMismatch.since >= PRIMARY_HEAD_START;
   }
 
   #logPrimary(name: string): void {
@@ -352,8 +360,9 @@ export class Publisher implements Service {
 }
 
 /**
- * Whether the published route has this address. Returns false if etcd has just been restored from a backup, so that the
- * route is written again. The proxies wait for this write, because a route from a backup may point to an old primary.
+ * Whether the published route has this address. Always returns false if etcd has just been restored from a backup. The
+ * caller then writes the route again. The proxies wait for this write, because a route from a backup may point to an
+ * old primary.
  */
 function leadsTo(reading: RouteReading, address: Address): boolean {
   return reading.kind === 'route' && reading.route.address === address && reading.restored !== true;

@@ -27,7 +27,7 @@ const INTERVAL: Milliseconds = 250;
 /**
  * How long to wait for the old primary to finish its shutdown. After that, pgcm assumes that PostgreSQL has crashed.
  */
-const STOPPING: Milliseconds = 10_000;
+const SHUTDOWN_WAIT: Milliseconds = 10_000;
 
 /** The state of PostgreSQL on this node. */
 type State =
@@ -37,7 +37,7 @@ type State =
   | { readonly kind: 'primary' }
   | { readonly kind: 'down'; readonly error: string };
 
-/** Starts an old primary as a standby after proving that its data has not diverged from the new primary. */
+/** Starts an old primary as a standby. First verifies that its data has not diverged from the new primary. */
 export class Rejoin {
   readonly #parts: RejoinParts;
 
@@ -46,8 +46,8 @@ export class Rejoin {
   }
 
   /**
-   * @param pass a callback that checks the failover lock (held in etcd by `pgcm failover`). It throws if the rejoin
-   * must not proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
+   * @param pass a callback that checks the failover lock (held in etcd by `pgcm failover`). The callback throws if the
+   * rejoin must not proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
    * @throws PgcmError with the code `lock-lost`, or `timed-out` (PostgreSQL did not start streaming in time)
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {
@@ -80,11 +80,11 @@ export class Rejoin {
           const problem = await this.#requestStart(order, signal);
           if (problem === undefined) isRequested = true;
           else lastProblem = problem;
-        } else if (!found.isTemporary || monotonic() - began > STOPPING) {
+        } else if (!found.isTemporary || monotonic() - began > SHUTDOWN_WAIT) {
           return this.#refuse(order, found.why, await this.#commands(order, found.remedy, signal));
         } else lastProblem = found.why;
       }
-      if (monotonic() - began >= order.timeout) throw this.#late(order, isRequested, lastProblem);
+      if (monotonic() - began >= order.timeout) throw this.#timeoutError(order, isRequested, lastProblem);
       if ((await sleep(interval, signal)) === 'aborted') throw abortError(signal, 'rejoin');
     }
   }
@@ -140,7 +140,10 @@ export class Rejoin {
     return { kind: 'refused', why, commands };
   }
 
-  /** Returns the commands that an administrator can run to repair and start this node. PostgreSQL must be down. */
+  /**
+   * Returns the commands that an administrator can run to repair and start this node. Use them only if PostgreSQL is
+   * down.
+   */
   async #commands(
     { primary }: RejoinOrder,
     remedy: UnsafeRejoin['remedy'],
@@ -154,10 +157,10 @@ export class Rejoin {
       .catch((error: unknown) => [
         `# pgcm could not find out how to start PostgreSQL again: ${describeError(error)}`,
       ]);
-    return [...restore(remedy, directory, primary), ...start];
+    return [...repairCommands(remedy, directory, primary), ...start];
   }
 
-  #late({ primary, timeout }: RejoinOrder, isRequested: boolean, lastProblem: string): PgcmError {
+  #timeoutError({ primary, timeout }: RejoinOrder, isRequested: boolean, lastProblem: string): PgcmError {
     const requested =
       this.#parts.manager.builtIn === undefined
         ? 'pgcm has asked the cluster manager to start PostgreSQL as a standby'
@@ -176,7 +179,11 @@ export class Rejoin {
  * refuses to run, and the rename is skipped. Without -T, `mv` could move the data directory into an existing directory
  * instead of renaming it.
  */
-function restore(remedy: UnsafeRejoin['remedy'], directory: string, { address }: Located): readonly string[] {
+function repairCommands(
+  remedy: UnsafeRejoin['remedy'],
+  directory: string,
+  { address }: Located,
+): readonly string[] {
   if (remedy === 'rewind') {
     return [
       `sudo -u postgres psql -h ${address} -c CHECKPOINT postgres`,

@@ -50,9 +50,9 @@ export interface RemoteDaemon {
 
 /**
  * Assembles `pgcm supervise` for a host without PostgreSQL, such as an application host. An external cluster manager
- * runs PostgreSQL on the members, and this process handles the failover API requests for all of them. Several instances
- * can run at the same time, on different hosts. They need no leader: each of them tries to publish the address of a new
- * primary, and etcd accepts only the first write.
+ * runs PostgreSQL on the members, and this process handles the failover API requests for all members. Several instances
+ * can run at the same time, on different hosts. The instances need no leader: each one tries to publish the address of
+ * a new primary, and etcd accepts only the first write.
  */
 export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
   const { manager, routes, log, vitals, etcdTimeout, retryInterval } = outside;

@@ -32,23 +32,23 @@ export interface TopologyPublisherOptions {
 }
 
 /**
- * How long the other nodes wait for the cluster manager to report a newly published primary before they mark it as
- * lost. A new primary can publish its address before the cluster manager reports the promotion.
+ * A new primary can publish its address before the cluster manager reports the promotion. The other nodes wait this
+ * long for that report. If it does not come, they mark the new primary as lost.
  */
 const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 
 /** The minimum time between two writes to etcd when only the replication lag has changed. */
 const LAG_INTERVAL: Milliseconds = 10_000;
 
-/** Only with `isRemote`: a member's new state is published after it has lasted this long. */
+/** In remote mode (`isRemote`), a member must stay in a new state for this long before the state is published. */
 const SETTLED_AFTER: Milliseconds = 1_500;
 
 /**
  * Writes the view of the cluster (the topology: each member's role, address and lag) to etcd after each change.
- * Normally, `pgcm supervise` on the primary does this. The other nodes step in only if the published primary has been
- * wrong for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A changed route (the
- * address of the primary) is written in the same transaction as the view. Other changes are written in a separate loop,
- * so that a new route never waits for them.
+ * Normally, `pgcm supervise` on the primary does this. The other nodes step in only if the topology in etcd has been
+ * wrong about the primary for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A
+ * changed route (the address of the primary) is written in the same transaction as the view. Other changes are written
+ * in a separate loop, so that a new route never waits for them.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -169,9 +169,10 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * Debounces changes of member states in remote mode. Returns true once a change has lasted for SETTLED_AFTER, and at
-   * most once per LAG_INTERVAL. Otherwise the `pgcm supervise` processes would keep overwriting each other's views:
-   * they notice a change at different times, and a process that cannot reach a member can disagree for a long time.
+   * Debounces changes of member states in remote mode. Returns true only after a change has lasted for SETTLED_AFTER,
+   * and not more often than every LAG_INTERVAL. Without these delays, the `pgcm supervise` processes would keep
+   * overwriting each other's views. They notice a change at different times. Also, a process that cannot reach a member
+   * can disagree for a long time.
    */
   #isSettled(): boolean {
     const now = monotonic();
@@ -196,8 +197,8 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * Whether the published primary has been wrong for so long that this process has to correct it. Normally,
-   * `pgcm supervise` on the primary corrects it earlier.
+   * Whether the topology in etcd has been wrong about the primary for so long that this process has to step in.
+   * Normally, `pgcm supervise` on the primary corrects the topology first.
    */
   #differsForLong(wanted: Wanted): boolean {
     const published = this.#published?.primary;

@@ -68,7 +68,7 @@ export class ConsoleConnection {
   }
 
   /**
-   * Sends a command. If PgBouncer does not answer, closes the connection, so that a late answer cannot be mistaken for
+   * Sends a command. Closes the connection if PgBouncer does not answer. Otherwise a late answer could be mistaken for
    * the answer to the next command.
    */
   async ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
@@ -165,17 +165,17 @@ function consoleError(
 }
 
 /**
- * How long an idle connection stays open. During a pause, pgcm uses the connection four times a second, so the
- * connection stays open, and RESUME does not need a new login. The connection must not stay open forever: since version
- * 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
+ * How long an idle connection stays open. While clients are paused, pgcm uses the connection four times a second. So it
+ * stays open for the whole pause, and RESUME needs no new login. The connection must not stay open forever: since
+ * version 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
-const KEPT_FOR: Milliseconds = 1_000;
+const IDLE_TIMEOUT: Milliseconds = 1_000;
 
 /** Sends commands to the admin console of a PgBouncer. Reuses the last connection if it is free. */
 export class ConsoleClient {
   readonly #options: ConsoleOptions;
   #free: ConsoleConnection | undefined;
-  #end: NodeJS.Timeout | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
 
   constructor(options: ConsoleOptions) {
     this.#options = options;
@@ -194,14 +194,15 @@ export class ConsoleClient {
 
   /**
    * Sends a command, and waits indefinitely for the answer. Only the login has a time limit.
-   * @param onSent called right before the command is sent: from then on, PgBouncer may have received the command
+   * @param onSent a callback that runs right before the command is sent. From then on, PgBouncer may have received the
+   * command
    */
   async askPatiently(command: string, signal: AbortSignal, onSent: () => void): Promise<readonly Row[]> {
     const kept = this.#take();
     if (kept !== undefined) {
       try {
         onSent();
-        return await this.#on(kept, command, signal);
+        return await this.#askAndKeep(kept, command, signal);
       } catch (error) {
         // If PgBouncer has just closed the connection, retry on a new one. All commands are safe to retry.
         if (kept.isOpen || !hasCode(error, 'unavailable')) throw error;
@@ -209,10 +210,14 @@ export class ConsoleClient {
     }
     const opened = await ConsoleConnection.open(this.#options, command, signal);
     onSent();
-    return await this.#on(opened, command, signal);
+    return await this.#askAndKeep(opened, command, signal);
   }
 
-  async #on(connection: ConsoleConnection, command: string, signal: AbortSignal): Promise<readonly Row[]> {
+  async #askAndKeep(
+    connection: ConsoleConnection,
+    command: string,
+    signal: AbortSignal,
+  ): Promise<readonly Row[]> {
     try {
       return await connection.ask(command, signal);
     } finally {
@@ -223,7 +228,7 @@ export class ConsoleClient {
   #take(): ConsoleConnection | undefined {
     const free = this.#free;
     this.#free = undefined;
-    clearTimeout(this.#end);
+    clearTimeout(this.#idleTimer);
     if (free?.isOpen !== true) return undefined;
     free.idle = false;
     return free;
@@ -231,12 +236,12 @@ export class ConsoleClient {
 
   #keep(connection: ConsoleConnection): void {
     this.#free?.close();
-    clearTimeout(this.#end);
+    clearTimeout(this.#idleTimer);
     this.#free = connection;
     connection.idle = true;
-    this.#end = setTimeout(() => {
+    this.#idleTimer = setTimeout(() => {
       this.#free?.close();
       this.#free = undefined;
-    }, KEPT_FOR).unref();
+    }, IDLE_TIMEOUT).unref();
   }
 }

@@ -4,7 +4,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../util/deadline
 import { inLanes } from '../util/lanes.js';
 import { ConsoleClient, socketPath, type ConsoleOptions, type Row } from './console-connection.js';
 
-/** The answer to PAUSE if a PAUSE (or SUSPEND) is in force, or is still waiting for transactions. */
+/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND is in effect, or still waits for transactions. */
 const ALREADY_PAUSED = 'already suspended/paused';
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -24,8 +24,8 @@ const LOGIN_WAIT = 250;
 const RECEIVED_AFTER = 100;
 
 /**
- * How many PAUSE commands for single databases run at the same time. Each of these commands needs its own connection,
- * on which it waits for open transactions.
+ * How many PAUSE commands for single databases run at the same time. Each command needs its own admin connection,
+ * because PAUSE blocks until the open transactions have ended.
  */
 const PAUSES_AT_ONCE = 8;
 
@@ -59,8 +59,8 @@ export class PgBouncer implements Bouncer {
   }
 
   async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME that undoes it could also end this
-    // new pause.
+    // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME for that earlier PAUSE could also end
+    // this new pause.
     await this.#undoing;
     await this.#untilNoLogins(scope, signal);
     this.#paused = scope;
@@ -80,8 +80,8 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt them, and PgBouncer
-   * would then reject queries after the pause. See docs/decisions/0004-login-retry.md.
+   * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt these logins, and
+   * PgBouncer would then reject queries after the pause. See docs/decisions/0004-login-retry.md.
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
     const isLoggingIn = (pool: Row): boolean =>
@@ -108,8 +108,8 @@ export class PgBouncer implements Bouncer {
     try {
       await this.#console.askPatiently(command, signal, onSent);
     } catch (error) {
-      if (said(error, NO_DATABASE)) return;
-      if (!said(error, ALREADY_PAUSED)) throw error;
+      if (errorContains(error, NO_DATABASE)) return;
+      if (!errorContains(error, ALREADY_PAUSED)) throw error;
       await this.#untilDrained(signal);
     }
   }
@@ -117,14 +117,16 @@ export class PgBouncer implements Bouncer {
   async hold(scope: PauseScope, signal: AbortSignal): Promise<void> {
     await this.#undoing;
     this.#paused = scope;
-    await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) => this.#begin(command, on));
+    await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
+      this.#pauseWithoutWaiting(command, on),
+    );
   }
 
   /**
    * Sends a PAUSE, but does not wait for open transactions. The PAUSE stays in effect after the admin connection is
    * closed.
    */
-  async #begin(command: string, signal: AbortSignal): Promise<void> {
+  async #pauseWithoutWaiting(command: string, signal: AbortSignal): Promise<void> {
     const enough = new AbortController();
     let timer: NodeJS.Timeout | undefined;
     const onSent = (): void => void (timer ??= setTimeout(() => enough.abort(), RECEIVED_AFTER));
@@ -132,7 +134,7 @@ export class PgBouncer implements Bouncer {
       await withEither(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
     } catch (error) {
       if (enough.signal.aborted && !signal.aborted) return;
-      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => said(error, text))) throw error;
+      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
     } finally {
       clearTimeout(timer);
     }
@@ -158,7 +160,8 @@ export class PgBouncer implements Bouncer {
       await this.#console.ask(command, signal);
       return true;
     } catch (error) {
-      if ([NOT_PAUSED, DATABASE_NOT_PAUSED, NO_DATABASE].some((text) => said(error, text))) return false;
+      if ([NOT_PAUSED, DATABASE_NOT_PAUSED, NO_DATABASE].some((text) => errorContains(error, text)))
+        return false;
       throw error;
     }
   }
@@ -279,6 +282,6 @@ function quoted(database: string): string {
 }
 
 /** Whether PgBouncer answered with this text. The SQLSTATE is of no use, because it is the same for all errors. */
-function said(error: unknown, text: string): boolean {
+function errorContains(error: unknown, text: string): boolean {
   return describeError(error).includes(text);
 }

@@ -20,8 +20,8 @@ export function leadsTo(ini: string, address: string): Leads {
 }
 
 /**
- * Finds the databases whose `host=` is empty or has an empty list entry, as in `host=a,,b`. For such a database,
- * PgBouncer would connect to the unix socket of its own machine, or read the next setting as a host.
+ * Finds the databases whose `host=` is empty or has an empty list entry, as in `host=a,,b`. With an empty host,
+ * PgBouncer would either connect to the local unix socket, or mistake the next setting for the host name.
  */
 export function withoutHost(ini: string): readonly string[] {
   const found: string[] = [];

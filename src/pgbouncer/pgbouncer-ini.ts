@@ -45,7 +45,7 @@ export class PgBouncerIni implements BouncerConfig {
   }
 
   get follows(): PauseScope {
-    return this.#leads === undefined ? mayLead(this.#file.template) : scopeOf([this.#leads]);
+    return this.#leads === undefined ? guessScope(this.#file.template) : scopeOf([this.#leads]);
   }
 
   isCurrent(view: RouteView): boolean {
@@ -95,11 +95,11 @@ function checkHosts(text: string, file: string): void {
 }
 
 /**
- * Returns all databases that might point to the primary. This guess is used until this process first writes
- * pgbouncer.ini. It includes the databases that normally point to standbys, because they can fall back to the primary
- * when there is no standby.
+ * Guesses from the template which databases might point to the primary. pgcm uses this guess until this process has
+ * written pgbouncer.ini once. The result includes the databases that normally point to standbys, because they can fall
+ * back to the primary when there is no standby.
  */
-function mayLead(template: Template): PauseScope {
+function guessScope(template: Template): PauseScope {
   const { host, members } = sampleView();
   const primary = members.filter((member) => member.address === host);
   const views = [...sampleViews(), sampleView({ sync: undefined, standbys: [], replicas: primary })];
@@ -109,7 +109,7 @@ function mayLead(template: Template): PauseScope {
 function scopeOf(all: readonly Leads[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
-  // If no database in pgbouncer.ini points to the primary, those that do are presumably in an %include file. pgcm does
-  // not read that file, so it pauses all databases.
+  // If no database in pgbouncer.ini points to the primary, the databases of the primary are presumably defined in an
+  // %include file. pgcm does not read included files, so it pauses all databases.
   return names.size === 0 ? 'all' : [...names];
 }

@@ -102,13 +102,14 @@ export function findMismatch(
   }
   if (leads.otherwise !== undefined) {
     // When a client asks for a database without an entry, PgBouncer creates an entry for it from the wildcard entry
-    // `*`. Until then, SHOW DATABASES does not list this database.
+    // `*`. SHOW DATABASES lists only the entries created so far, so only those can be checked.
     const wrong = databases.find(({ name, host }) => !leads.named.has(name) && host !== leads.otherwise);
     return wrong && `its database ${wrong.name}, created from the entry *, points to ${describeHost(wrong)}`;
   }
   if (leads.databases.size > 0) return undefined;
-  // No database in the config file itself points to the primary, so assume that an %include file defines one. pgcm does
-  // not read included files. Instead, it checks that at least one row of SHOW DATABASES points to the primary.
+  // The config file itself defines no database that points to the primary. Assume that an %include file defines such a
+  // database. pgcm does not read included files. Instead, it checks that at least one row of SHOW DATABASES points to
+  // the primary.
   const found = databases.some(({ host }) => host?.split(',').includes(address) === true);
   return found ? undefined : 'none of its databases points to the primary';
 }

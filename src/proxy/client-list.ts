@@ -24,7 +24,7 @@ export interface ClientListOptions {
   readonly primary: () => Address | undefined;
   /** Queries the primary for the login roles of the clients. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
-  /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets them. */
+  /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
   readonly log: Log;
 }
@@ -33,7 +33,7 @@ export interface ClientListOptions {
 const INTERVAL: Milliseconds = 5_000;
 
 /** A warning is logged after this many failures in a row. */
-const FAILURES = 4;
+const FAILURES_BEFORE_WARNING = 4;
 
 /**
  * Copies the roles and their password hashes from PostgreSQL to PgBouncer. pgcm does not use auth_query: PgBouncer
@@ -44,8 +44,9 @@ export class ClientList implements Service {
   readonly #options: ClientListOptions;
   #failures = 0;
   /**
-   * Whether PgBouncer has read the current file. At first this is true, because the proxy sends RELOAD when it starts.
-   * A needless RELOAD can cause errors for clients: see docs/decisions/0004-login-retry.md.
+   * Whether PgBouncer has read the current file. The initial value is true, because the proxy already sends RELOAD when
+   * it starts. A second RELOAD would be needless, and can cause errors for clients: see
+   * docs/decisions/0004-login-retry.md.
    */
   #isLoaded = true;
 
@@ -60,8 +61,8 @@ export class ClientList implements Service {
         this.#failures = 0;
       } catch (thrown) {
         this.#failures += 1;
-        // While the primary moves, a failure is normal.
-        if (signal.aborted || this.#failures !== FAILURES) continue;
+        // A few failures are normal during a switchover, so do not warn at the first one.
+        if (signal.aborted || this.#failures !== FAILURES_BEFORE_WARNING) continue;
         const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
         this.#options.log.warn(events.clientListError, { error: describeError(thrown) }, text);
       }

@@ -74,13 +74,10 @@ export interface ProxyDaemon {
   readonly outputs: readonly Latest<OutputState>[];
 }
 
-/**
- * The fallback for hold-timeout=auto: how long clients wait for a new primary if the cluster's failover time is
- * unknown.
- */
+/** How long clients wait for a new primary when hold-timeout is `auto` and the cluster's failover time is unknown. */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
-/** How long a health check waits for each PgBouncer. The check must answer before its requester times out. */
+/** How long a health check waits for each PgBouncer. This must be shorter than the timeout of the caller. */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 
 /**

@@ -37,8 +37,9 @@ export interface HoldWatchOptions {
 }
 
 /**
- * Why a hold ended: a new primary was published (`route`), the old primary accepts clients again (`recovered`), or
- * hold-timeout has expired (`over`). During a hold, PgBouncer makes clients wait, because the primary is lost.
+ * During a hold, PgBouncer makes clients wait, because the primary is lost. This type says why a hold ended: a new
+ * primary was published (`route`), the old primary accepts clients again (`recovered`), or hold-timeout has expired
+ * (`over`).
  */
 export type HoldOutcome = 'route' | 'recovered' | 'over';
 
@@ -48,15 +49,15 @@ export const HOLD = 'hold';
 const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
 
 /** How long to delay the first probe after a switchover, so that clients can log in first. */
-const CLIENTS_FIRST: Milliseconds = 500;
+const FIRST_PROBE_DELAY: Milliseconds = 500;
 
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 
 /**
- * Probes the primary. While the primary accepts no clients, PgBouncer holds its clients: they wait instead of getting
- * errors. Without a hold, the errors would continue even after the failover, until PgBouncer retries its login. A hold
- * starts when a probe fails, or when the primary closes the probe's connection. Other signs of trouble only trigger an
- * extra probe, so a false alarm does not pause anybody.
+ * Probes the primary. While the primary accepts no clients, this class pauses PgBouncer, so that clients wait instead
+ * of getting errors. This pause is called a hold. Without it, clients would get errors even after the failover, until
+ * PgBouncer retries its login. A hold starts when a probe fails, or when the primary closes the probe's connection.
+ * Other signs of trouble only trigger an extra probe, so a false alarm does not pause anybody.
  */
 export class HoldWatch implements Service {
   readonly name = 'hold';
@@ -69,13 +70,16 @@ export class HoldWatch implements Service {
   readonly #problems = new LogOnce();
   readonly #probeCheck: ProbeCheck;
   /**
-   * The start time of a pause that a switchover or the failover API requested, and the revision of the route at that
-   * time. A successful probe clears this field.
+   * Set when a switchover or the failover API pauses the clients. `since` is when that pause began, and `revision`
+   * identifies the route at that time. A successful probe clears this field.
    */
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
   /** The route whose primary was lost. Undefined while the primary works, or if the hold could not begin. */
   #lost: Route | undefined;
-  /** The route that was probed last. It does not change while a switchover or the API pauses the clients. */
+  /**
+   * The route that was probed last. This field is not updated while a switchover or the failover API has paused the
+   * clients.
+   */
   #followed: Route | undefined;
   /**
    * The number of consecutive unanswered probes. `#closeConnections` sets it to -Infinity, so that the connections to
@@ -98,7 +102,7 @@ export class HoldWatch implements Service {
 
   /**
    * Call this when the primary has closed the connection of the probe. PostgreSQL has probably crashed. In that case,
-   * the clients have just had a connection error, and will reconnect within milliseconds. Unless PgBouncer is paused by
+   * the clients have just had a connection error, and will reconnect within milliseconds. If PgBouncer is not paused by
    * then, its login to PostgreSQL fails, and the clients get a second error. So the proxy pauses PgBouncer first, and
    * probes the primary afterwards.
    */
@@ -124,8 +128,8 @@ export class HoldWatch implements Service {
       if (hasHungUp && route.revision === this.#followed?.revision) {
         await this.#onFailure(route, 'PostgreSQL has closed the connection of the probe', signal);
       }
-      await this.#turn(route, signal);
-      // `anyChanged` below does not report changes that happened during `#turn`.
+      await this.#checkPrimary(route, signal);
+      // `anyChanged` below does not report changes that happened during `#checkPrimary`.
       if (verified.value?.route !== route || this.#isPausedByOthers()) continue;
       const delay = this.state.value.kind === 'held' ? PROBE_INTERVAL_IN_HOLD : this.#options.interval;
       await anyChanged([this.#trouble, verified, pauses.status, pause], signal, delay);
@@ -141,13 +145,13 @@ export class HoldWatch implements Service {
     return pause.value.kind === 'paused' || pauses.status.value.reasons.some((reason) => reason !== HOLD);
   }
 
-  async #turn(route: Route, signal: AbortSignal): Promise<void> {
+  async #checkPrimary(route: Route, signal: AbortSignal): Promise<void> {
     const isAfterSwitchover = await this.#follow(route, signal);
     const { value: state } = this.state;
     // The pause manager ends the hold by itself when hold-timeout is over. So only the state has to be updated here.
     if (state.kind === 'held' && monotonic() >= state.since + this.#options.timeout)
       this.#onTimeout(state.since, state.why);
-    const finding = await this.#probe(route, isAfterSwitchover ? CLIENTS_FIRST : 0, signal);
+    const finding = await this.#probe(route, isAfterSwitchover ? FIRST_PROBE_DELAY : 0, signal);
     // Ignore the result if the route changed or a switchover began during the probe.
     if (finding === undefined || this.#options.verified.value?.route.revision !== route.revision) return;
     if (this.#isPausedByOthers()) return;
@@ -158,14 +162,12 @@ export class HoldWatch implements Service {
       return;
     }
     this.#pausedByOthers = undefined;
-    // A successful login is not enough, because a restarted PostgreSQL may accept logins but no writes. Resume the
-    // clients if the probe has shown that writes work, or if `pgcm supervise` does not report the primary as lost.
+    // A successful login is not enough, because a restarted PostgreSQL may accept logins but no writes. So if `pgcm
+    // supervise` reports the primary as lost, resume the clients only after the probe has shown that writes work.
     if (finding.kind === 'writes' || !this.#options.isLost()) await this.#onRecovery(route, signal);
   }
 
-  /**
-   * @returns undefined if a new route, a switchover or a lost connection interrupted the probe, or if the daemon stops
-   */
+  /** @returns undefined if the probe was interrupted: by a new route, a switchover, a lost connection or shutdown */
   async #probe(
     { address }: Route,
     delay: Milliseconds,
@@ -193,7 +195,8 @@ export class HoldWatch implements Service {
     const { pauses, timeout, log } = this.#options;
     if (this.state.value.kind === 'held') this.#closeConnections(route, signal);
     if (this.state.value.kind !== 'none' || timeout === 0) return;
-    // If a switchover has failed, the clients have already waited. That wait counts towards hold-timeout.
+    // After a failed switchover, the clients have already waited during its pause. That time counts towards
+    // hold-timeout.
     const since =
       this.#pausedByOthers?.revision === route.revision ? this.#pausedByOthers.since : monotonic();
     this.#lost = route;
@@ -219,7 +222,7 @@ export class HoldWatch implements Service {
       events.holdBegin,
       { address: route.address, why, at_most: formatDuration(left) },
       'the primary accepts no clients. PgBouncer makes its clients wait until this primary accepts clients again, or ' +
-        'until there is a new primary, but not longer than at_most',
+        'until there is a new primary. The field at_most shows the time limit for this wait',
     );
   }
 
@@ -243,8 +246,8 @@ export class HoldWatch implements Service {
 
   /**
    * If the route has changed, ends the hold and closes the connections to the old primary. The old primary may be cut
-   * off from the other members but reachable from this host, and would otherwise keep serving these connections. After
-   * a planned switchover, no connections to the old primary are left, so there is nothing to close.
+   * off from the other members, but still reachable from this host. If the connections stayed open, it would keep
+   * serving them. After a planned switchover, no connections to the old primary are left, so there is nothing to close.
    * @returns whether this is a new route after a planned switchover
    */
   async #follow(route: Route, signal: AbortSignal): Promise<boolean> {
@@ -281,7 +284,7 @@ export class HoldWatch implements Service {
     );
   }
 
-  /** Releases the clients. Retries forever, because they stay blocked until this succeeds. */
+  /** Releases the clients. Retries forever, because the clients stay blocked until RESUME succeeds. */
   async #release(signal: AbortSignal): Promise<void> {
     const { pauses, log } = this.#options;
     const work = async (): Promise<void> => {

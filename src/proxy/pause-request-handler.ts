@@ -22,7 +22,7 @@ export interface PauseRequestHandlerOptions {
   readonly verified: Latest<VerifiedRoute | undefined>;
   /**
    * Checks whether the primary accepts writes. If `pgcm failover` dies during a switchover, the paused clients continue
-   * as soon as this check succeeds. Without a probe, they wait until the pause expires.
+   * as soon as this check succeeds. If `probe` is undefined, the clients wait until the pause expires.
    */
   readonly probe: RouteProbe | undefined;
   readonly log: Log;
@@ -37,7 +37,7 @@ const RETRY_INTERVAL: Milliseconds = 100;
  * The error that aborts the handling of a pause request when that request changes in etcd. It is created in advance,
  * because constructing an Error is slow and would make paused clients wait longer.
  */
-const CHANGED = new PgcmError('aborted', 'the pause request has changed');
+const REQUEST_CHANGED = new PgcmError('aborted', 'the pause request has changed');
 
 const EXPIRED = 'the pause has expired, so the clients continue';
 
@@ -53,8 +53,8 @@ interface SeenRequest {
   /** True once the attempt to pause has succeeded or failed. The proxy does not retry a failed pause. */
   isDecided: boolean;
   /**
-   * The etcd revision of the route (the address of the primary) that PgBouncer must use before the clients may
-   * continue. Undefined until `pgcm failover` has written this revision into its request.
+   * The clients may continue once PgBouncer uses the route (the address of the primary) with this etcd revision.
+   * Undefined until `pgcm failover` has written this revision into its request.
    */
   release: Revision | undefined;
   /** Whether the proxy has begun to release the clients. A release cannot be undone. */
@@ -62,10 +62,10 @@ interface SeenRequest {
 }
 
 /**
- * How many past requests to remember. Restoring etcd from a backup can bring back an old request, which must not pause
- * the clients again.
+ * How many past requests to remember. Restoring etcd from a backup can bring back an old request. The proxy must
+ * recognize that request, so that it does not pause the clients again.
  */
-const REMEMBERED = 32;
+const MAX_REMEMBERED_REQUESTS = 32;
 
 /**
  * Pauses and resumes PgBouncer when a switchover asks for this through etcd. Ending an expired pause is left to
@@ -86,7 +86,7 @@ export class PauseRequestHandler implements Service {
   readonly #seen = new Map<string, SeenRequest>();
   readonly #problems = new LogOnce();
   /** Aborts the handling of the current request when the request in etcd changes. */
-  #turn = new AbortController();
+  #handling = new AbortController();
   #setReady = (): void => undefined;
 
   constructor(options: PauseRequestHandlerOptions) {
@@ -112,15 +112,15 @@ export class PauseRequestHandler implements Service {
     const before = this.#reading.value;
     if (before !== undefined && isSame(before.request, request)) return;
     this.#reading.set({ request, at: monotonic() });
-    this.#turn.abort(CHANGED);
+    this.#handling.abort(REQUEST_CHANGED);
   }
 
   async #handleForever(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       const reading = this.#reading.value;
       if (reading !== undefined) {
-        this.#turn = new AbortController();
-        await withEither(signal, this.#turn.signal, (on) => this.#handle(reading, on));
+        this.#handling = new AbortController();
+        await withEither(signal, this.#handling.signal, (on) => this.#handle(reading, on));
         this.#setReady();
       }
       if (this.#reading.value === reading) await this.#reading.changed(undefined, signal);
@@ -139,7 +139,7 @@ export class PauseRequestHandler implements Service {
     if (phase === 'pause') await this.#hold(request, signal);
     if (phase === 'release') await this.#release(request, signal);
     if (phase === 'abort') await this.#letGo(id, signal);
-    // End any pauses left over from earlier switchovers, unless pausing for this switchover has failed.
+    // End any pauses left over from earlier switchovers. But keep them if the pause for the current switchover failed.
     if (phase === 'pause' && !this.#isHeld(id)) return;
     for (const other of this.#heldIds()) if (other !== id) await this.#letGo(other, signal);
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
@@ -155,7 +155,7 @@ export class PauseRequestHandler implements Service {
     const endsAt = duration === 'never' ? Number.POSITIVE_INFINITY : at + duration;
     this.#seen.set(id, { endsAt, isDecided: false, release, isLetGo: false });
     const [oldest] = this.#seen.keys();
-    if (oldest !== undefined && this.#seen.size > REMEMBERED) this.#seen.delete(oldest);
+    if (oldest !== undefined && this.#seen.size > MAX_REMEMBERED_REQUESTS) this.#seen.delete(oldest);
   }
 
   async #hold({ id, timeout }: PauseRequest, signal: AbortSignal): Promise<void> {
@@ -196,7 +196,7 @@ export class PauseRequestHandler implements Service {
     await this.#letGoAfter(release, id, signal);
   }
 
-  /** Lets the clients continue once PgBouncer uses the route with the etcd revision `release`, or a newer one. */
+  /** Lets the clients continue once PgBouncer uses a route whose etcd revision is at least `release`. */
   async #letGoAfter(release: Revision | undefined, id: string, signal: AbortSignal): Promise<void> {
     while (this.#isHeld(id) && !this.#isApplied(release)) {
       const { verified, pauses } = this.#options;

@@ -9,7 +9,7 @@ const NEVER_ANSWERED =
   'would make clients fail instead of wait. Check probe-port and probe-user. Also check that no firewall blocks ' +
   'probe-port between this host and the Postgres nodes';
 
-const NOT_TOLD =
+const WRITE_CHECK_FAILED =
   'PostgreSQL answers, but the probe cannot find out whether PostgreSQL accepts writes. If PostgreSQL becomes read-only, ' +
   'clients will get errors instead of waiting. Check probe-user, probe-database, probe-password, pg_hba.conf, and the ' +
   'settings of the role named in probe-user';
@@ -46,7 +46,7 @@ export class ProbeCheck {
         this.#settle(address, 'answer');
         if (finding.trouble === undefined) this.#settle(address, 'writes');
         else if (this.#problems.isNew('writes', finding.trouble))
-          this.#log.warn(events.probeError, { address, error: finding.trouble }, NOT_TOLD);
+          this.#log.warn(events.probeError, { address, error: finding.trouble }, WRITE_CHECK_FAILED);
         break;
       case 'writes':
       case 'read-only':

@@ -23,9 +23,9 @@ export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
 const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
- * Answers the health checks of a load balancer in front of this host's PgBouncers. The checks still pass while clients
- * are paused. A switchover or a lost primary affects every proxy, so sending new clients to another host would not
- * help.
+ * Answers the health checks of a load balancer in front of this host's PgBouncers. The checks deliberately pass while
+ * clients are paused. A switchover or a lost primary pauses the clients of every proxy, so sending new clients to
+ * another host would not help.
  */
 export class ProxyAnswers {
   readonly #known: ProxyKnowledge;

@@ -71,8 +71,8 @@ export class PublishedRoute {
   /**
    * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps pointing
    * to the same server until `pgcm supervise` has published the route again. The restore has also rewound etcd's
-   * revision counter, so new routes would look stale. To prevent this, the proxy lowers the revision of its current
-   * route too.
+   * revision counter, so new routes would look stale. To prevent this, the proxy also lowers the revision that it
+   * remembers for its current route.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);
@@ -98,9 +98,9 @@ export class PublishedRoute {
   }
 
   /**
-   * Accepts the route found after an etcd restore if it points to the newest known primary (the one with the highest
-   * timeline). That route is not always from the backup: `pgcm supervise` may have published it before this proxy
-   * noticed the restore.
+   * Accepts `#unconfirmed`, the route found after an etcd restore, if it points to the known primary with the highest
+   * timeline. The route can be correct, because it is not always from the backup: `pgcm supervise` may have published
+   * it before this proxy noticed the restore.
    */
   #confirm(): void {
     const topology = this.#topology.value;

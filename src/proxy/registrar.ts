@@ -91,7 +91,7 @@ export class Registrar implements Service {
       let state = this.#state();
       if (this.#published === undefined || !isSame(state, this.#published)) {
         if (this.#isPaused()) await requests.pause.changed(batchDelay, signal);
-        else if (!this.#isAwaited(state)) await untilIdle(LONGEST_DELAY);
+        else if (!this.#isUrgent(state)) await untilIdle(LONGEST_DELAY);
         state = this.#state();
         this.#published = state;
         this.#options.registration.set(state);
@@ -107,13 +107,13 @@ export class Registrar implements Service {
    * Whether this state must be published immediately. `pgcm failover` waits to hear that clients were paused or
    * resumed. Other changes are not urgent.
    */
-  #isAwaited({ pause }: ProxyState): boolean {
+  #isUrgent({ pause }: ProxyState): boolean {
     return this.#published === undefined || !isDeepStrictEqual(pause, this.#published.pause);
   }
 
   /**
-   * Whether the clients are paused for a switchover, and this proxy has already published that. Further changes are
-   * then batched for `batchDelay` or until the pause ends, whichever comes first.
+   * True if the clients are paused for a switchover and this proxy has already published the pause in etcd. Further
+   * changes are then batched for `batchDelay` or until the pause ends, whichever comes first.
    */
   #isPaused(): boolean {
     return this.#published?.pause.kind === 'paused' && this.#options.requests.pause.value.kind === 'paused';
@@ -134,7 +134,7 @@ export class Registrar implements Service {
         appliedAt: verified.at,
       },
       pause: requests.pause.value,
-      hold: heldBy(hold.value),
+      hold: toProxyHold(hold.value),
       clientsWaiting: isPaused ? status.clientsWaiting : waiting,
       // The longest client wait is not known until the pause ends, so keep the previous value until then.
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
@@ -145,10 +145,11 @@ export class Registrar implements Service {
 }
 
 /**
- * Converts the hold state (are clients waiting for a primary?) to the form published in etcd. Leaves out the time at
- * which the hold began, because the monotonic clock of this process means nothing on other hosts.
+ * Converts the hold state to the form published in etcd. The state says whether clients are waiting for a primary.
+ * Leaves out the time at which the hold began, because the monotonic clock of this process means nothing on other
+ * hosts.
  */
-function heldBy(state: HoldState): ProxyHold {
+function toProxyHold(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };
 }
 
@@ -157,7 +158,8 @@ function troubleOf(state: RouteState): string {
 }
 
 /**
- * Compares two states. The number of waiting clients changes all the time, so it is compared only as zero or non-zero.
+ * Compares two states. The number of waiting clients changes all the time, so only a change from zero or to zero counts
+ * as a difference.
  */
 function isSame(one: ProxyState, other: ProxyState): boolean {
   const compared = (state: ProxyState): unknown => ({ ...state, clientsWaiting: state.clientsWaiting > 0 });

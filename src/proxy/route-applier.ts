@@ -19,9 +19,7 @@ import { BouncerReloader, type AfterReload, type WrittenRoute } from './bouncer-
 import { PublishedRoute } from './published-route.js';
 import { logStaleTemplate, type RouteViews } from './route-views.js';
 
-/**
- * A route (the published address of the primary) that every PgBouncer on this host is confirmed to use.
- */
+/** A route (the published address of the primary) that has passed the check: every PgBouncer on this host uses it. */
 export interface VerifiedRoute {
   readonly route: Route;
   /** When the proxy verified the route, as an RFC 3339 timestamp. For display only. */
@@ -76,8 +74,8 @@ export interface RouteApplierOptions {
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
 /**
- * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route, for example after a
- * PgBouncer restart.
+ * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route. For example, a PgBouncer
+ * may have been restarted since the last check.
  */
 const LOOK_INTERVAL: Milliseconds = 3_000;
 
@@ -91,7 +89,7 @@ const STANDBY_INTERVAL: Milliseconds = 3_000;
  * The error that aborts the work on an outdated route. It is created in advance, because constructing an error is slow
  * and would delay the clients that wait for the new route.
  */
-const NEWER = new PgcmError('aborted', 'there is a newer route');
+const ROUTE_OUTDATED = new PgcmError('aborted', 'there is a newer route');
 
 /** Writes each new route to pgbouncer.ini, reloads every PgBouncer of this host, and checks the result. */
 export class RouteApplier implements Service {
@@ -109,7 +107,7 @@ export class RouteApplier implements Service {
   readonly #backoff: Backoff;
   readonly #problems = new LogOnce();
   /** Aborts the work on a route that is no longer the newest. */
-  #turn = new AbortController();
+  #applying = new AbortController();
   #writes = 0;
   #writtenAt: Milliseconds = Number.NEGATIVE_INFINITY;
   #ledAt: Milliseconds | undefined;
@@ -119,7 +117,7 @@ export class RouteApplier implements Service {
     const { routes, bouncers, newest = new Latest<PublishedTopology | undefined>(undefined), log } = options;
     this.#options = options;
     this.#log = log;
-    this.#published = new PublishedRoute(routes, newest, () => this.#turn.abort(NEWER), log);
+    this.#published = new PublishedRoute(routes, newest, () => this.#applying.abort(ROUTE_OUTDATED), log);
     this.reloads = new Tally(bouncers.map(({ name }) => name));
     this.#reloaders = bouncers.map((bouncer) => new BouncerReloader(bouncer, options.afterReload));
     this.#backoff = { min: BACKOFF.min, max: Math.min(options.retryInterval, BACKOFF.max) };
@@ -169,9 +167,11 @@ export class RouteApplier implements Service {
         await latest.changed(lookInterval, signal);
         continue;
       }
-      this.#turn = new AbortController();
+      this.#applying = new AbortController();
       const number = attempt;
-      const succeeded = await withEither(signal, this.#turn.signal, (on) => this.#attempt(route, number, on));
+      const succeeded = await withEither(signal, this.#applying.signal, (on) =>
+        this.#attempt(route, number, on),
+      );
       attempt = succeeded ? 0 : attempt + 1;
       // Check whether a new route arrived during the attempt. `latest.changed` below would miss it.
       if (latest.value !== route) {
@@ -210,7 +210,7 @@ export class RouteApplier implements Service {
     }
     this.#ledAt = writing;
     this.#leadsElsewhere = false;
-    // Each change of `verified` is published in etcd. So change it only if the route is new.
+    // Each change of `verified` is published in etcd. So change `verified` only if the route is new.
     if (this.verified.value?.route !== route) this.verified.set({ route, at: new Date().toISOString() });
     this.states.set({ kind: 'applied', route, written });
     this.#log.info(events.routeApplied, {

@@ -51,7 +51,7 @@ export class TroubleWatch implements Service {
 
   /**
    * Polls the pools of each PgBouncer. A PgBouncer that does not answer is skipped silently, because RouteApplier
-   * already logs that.
+   * already logs the error.
    */
   async #watchPools(signal: AbortSignal): Promise<void> {
     const { bouncers, isPaused, onTrouble, interval = INTERVAL } = this.#options;
@@ -63,8 +63,8 @@ export class TroubleWatch implements Service {
   }
 
   /**
-   * Whether clients wait and there is no connection to a server. This happens when PgBouncer could not log in to the
-   * server, and waits before it tries again.
+   * Whether a pool has waiting clients but no connection to PostgreSQL. This happens after a failed login to
+   * PostgreSQL, while PgBouncer waits to retry.
    */
   #hasNoServer({ database, clientsWaiting, servers }: BouncerPool): boolean {
     const follows = this.#options.follows();

@@ -20,7 +20,7 @@ const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-prox
 const folder = { owner: 'pgcm-proxy:postgres', mode: 0o2750 };
 const file = { owner: 'pgcm-proxy:postgres', mode: 0o640 };
 
-/** Returns pgcm's password for the admin console of the local PgBouncer. Generates one on first use. */
+/** Returns pgcm's password for the admin console of the local PgBouncer. Generates the password on first use. */
 export async function bouncerPassword(system: System): Promise<string> {
   const password = (await system.read(places.bouncerPassword))?.trim() ?? newPassword();
   await system.write(places.bouncerPassword, `${password}\n`, allOfPgcm);

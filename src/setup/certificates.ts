@@ -10,7 +10,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execOk } from '../util/exec.js';
 
-/** The common name in the certificates of all database hosts. It grants full access to etcd and to pgcm's API. */
+/**
+ * The common name in the certificates of all database hosts. A certificate with this name has full access to etcd and
+ * to pgcm's API.
+ */
 export const DATABASE_HOST = 'pgcm-database';
 
 /** The common name in the certificate of an application host. It is also the name of a user in etcd. */

@@ -18,11 +18,11 @@ export const clusterSecrets = z.object({
     port: z.number().int(),
   }),
   passwords: z.object({
-    /** For the role `replicator`, with which members connect to each other. */
+    /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
-    /** For the role `pgcm_proxy`, with which `pgcm proxy` checks the primary. */
+    /** The password of the role `pgcm_proxy`. `pgcm proxy` probes the primary with this role. */
     proxy: password,
-    /** For the role `app`, with which applications connect. */
+    /** The password of the role `app`. Applications connect with this role. */
     app: password,
   }),
 });

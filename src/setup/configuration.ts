@@ -51,7 +51,7 @@ export function databaseHostConfig(
     ...etcd,
     ...api,
     'api-operators': [DATABASE_HOST],
-    // `pgcm status` also works on application hosts.
+    // Give every host read access, so that `pgcm status` also works on application hosts.
     'api-readers': ['*'],
     ...proxy(port),
   });
@@ -115,7 +115,7 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_CLIENT_CERT_AUTH: 'true',
     // Application hosts have certificates from the same CA as database hosts, but must not become etcd members.
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
-    // Requests through etcd's HTTP gateway would use etcd's own certificate, and so get full access.
+    // Disable etcd's HTTP gateway. It forwards requests with etcd's own certificate, which would give them full access.
     ENABLE_GRPC_GATEWAY: 'false',
     // On a local network, the next two settings let etcd replace a lost leader in less than a second.
     HEARTBEAT_INTERVAL: '50',

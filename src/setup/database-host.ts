@@ -34,7 +34,7 @@ export async function writeAppPassfile(
   await system.write(places.appPassfile, `*:*:*:app:${app}\n`, { owner: 'root:root', mode: 0o600 });
 }
 
-/** Enables the systemd units that admit new hosts and renew the certificate of this host. */
+/** Enables two systemd units: one lets new hosts join, and the other renews the certificate of this host. */
 export async function acceptHosts(system: System): Promise<void> {
   await system.folder(places.tokens, { owner: 'pgcm:pgcm', mode: 0o700 });
   await system.enable('pgcm-join.socket', 'pgcm-renew.timer');

@@ -12,13 +12,16 @@ import { until } from './steps.js';
 import { everybody, type System } from './system.js';
 
 const UNIT = 'pgcm-etcd';
-const LOOK = `Look at its log: journalctl --unit ${UNIT}`;
+const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
 
 /** The etcd role of application hosts. */
 export const APP_ROLE = 'pgcm-app';
 
-/** The target number of etcd members. Three members survive the loss of one. More would only slow down writes. */
-const ENOUGH = 3;
+/**
+ * The target number of etcd members. With three members, etcd keeps working if one is lost. More members would only
+ * slow down writes.
+ */
+const TARGET_MEMBERS = 3;
 
 /** The poll interval and the timeout for reads from etcd. */
 export const reading = { pollInterval: 60_000, getTimeout: 5_000 };
@@ -73,7 +76,7 @@ export async function startFirstMember(
   const known = await system.read(places.etcdSettings);
   if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), everybody);
   await system.enable(UNIT);
-  await until('starting etcd', 30_000, () => answers(etcd, signal), LOOK, signal);
+  await until('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
   if (known !== undefined && known !== etcdSettings(start)) return;
   // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
   // etcd data.
@@ -102,7 +105,12 @@ export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void
  * Runs `work` under a lock, so that only one host at a time changes the etcd membership. If this process dies, the lock
  * expires after 30 s.
  */
-async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+async function withJoinLock<T>(
+  etcd: Etcd,
+  name: string,
+  signal: AbortSignal,
+  work: () => Promise<T>,
+): Promise<T> {
   const key = '/pgcm/joining';
   const lease = await Lease.grant(etcd, 30, signal);
   const take = { compare: [{ key, modRevision: 0n }], then: [{ put: key, value: name, lease: lease.id }] };
@@ -127,7 +135,7 @@ async function alone<T>(etcd: Etcd, name: string, signal: AbortSignal, work: () 
  * @returns whether etcd runs on this host
  */
 export function joinEtcd(etcd: Etcd, given: Surroundings): Promise<boolean> {
-  return alone(etcd, given.host.name, given.signal, () => addMember(etcd, given));
+  return withJoinLock(etcd, given.host.name, given.signal, () => addMember(etcd, given));
 }
 
 async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
@@ -138,7 +146,7 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
   let members: readonly EtcdMember[] = [];
   const isAdded = async (): Promise<boolean> => {
     members = await admin.members(signal);
-    if (members.some(isThis) || members.length >= ENOUGH) return true;
+    if (members.some(isThis) || members.length >= TARGET_MEMBERS) return true;
     // etcd accepts only one learner. So the existing learner must become a voting member before this host can be added.
     await letLearnerVote(members, given);
     await admin.addLearner(url, signal);
@@ -156,13 +164,13 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
   await system.enable(UNIT);
   const hasStarted = async (): Promise<boolean> =>
     (await admin.members(signal)).some((member) => isThis(member) && member.name !== '');
-  await until('starting etcd', 60_000, hasStarted, LOOK, signal);
-  if (members.length < ENOUGH) return true;
+  await until('starting etcd', 60_000, hasStarted, LOG_ADVICE, signal);
+  if (members.length < TARGET_MEMBERS) return true;
   const votes = async (): Promise<boolean> => {
     await letLearnerVote(await admin.members(signal), given);
     return true;
   };
-  await until(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOOK, signal);
+  await until(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOG_ADVICE, signal);
   return true;
 }
 

@@ -21,7 +21,7 @@ host  all,replication  replicator  samenet  scram-sha-256
 host  postgres         pgcm_proxy  samenet  scram-sha-256
 `;
 
-/** This rule comes last. It lets PgBouncer connect on behalf of the clients. */
+/** This rule comes last in pg_hba.conf. It lets PgBouncer connect on behalf of the clients. */
 const CLIENT_RULE = `# Added by pgcm: clients of PgBouncer on all hosts.\nhost  all  all  samenet  scram-sha-256\n`;
 
 /** Finds out how the server in `dataDirectory` is configured. @throws PgcmError `refused` if it is not running */
@@ -41,8 +41,8 @@ export async function findExisting(system: System, dataDirectory: string): Promi
 }
 
 /**
- * Checks that PostgreSQL listens on all addresses and has no custom certificate. pgcm fixes neither itself: changing
- * listen_addresses needs a restart, and replacing a custom certificate could break clients.
+ * Checks that PostgreSQL listens on all addresses and has no custom certificate. pgcm does not change these two
+ * settings itself. Changing listen_addresses needs a restart, and replacing a custom certificate could break clients.
  * @throws PgcmError `refused`, with a message that says what to do
  */
 export async function checkExisting(system: System, { place: { port } }: Existing): Promise<void> {
@@ -60,8 +60,8 @@ export async function checkExisting(system: System, { place: { port } }: Existin
   if ((await show('ssl')) === 'on' && isOwn) {
     throw new PgcmError(
       'refused',
-      `this PostgreSQL has a certificate of its own (${certificate}). pgcm would replace it, and clients that check it ` +
-        'could not connect any more. Set the cluster up by hand: docs/native.md',
+      `this PostgreSQL has a certificate of its own (${certificate}). pgcm would replace it. Clients that verify ` +
+        'this certificate could then no longer connect. Set the cluster up by hand: docs/native.md',
     );
   }
 }
@@ -79,8 +79,8 @@ export async function openExisting(system: System, { place: { port } }: Existing
  * its owner and mode.
  */
 async function append(system: System, path: string, first: string, last: string): Promise<void> {
-  // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. That would
-  // trick root into reading or overwriting any file. So access the file as postgres.
+  // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. Root would
+  // follow the link, and could read or overwrite any file. So access the file as postgres.
   const text = `${await system.run('cat', [path], { as: 'postgres' })}\n`;
   if (text.includes(last.trim())) return;
   await system.run('dd', [`of=${path}`, 'status=none'], { as: 'postgres', input: `${first}${text}${last}` });

@@ -10,15 +10,18 @@ export interface Host {
   readonly address: string;
 }
 
-/** A destination that only the default IP route matches: the address is reserved for documentation (RFC 5737). */
-const ELSEWHERE = '192.0.2.1';
+/**
+ * Used to find the default IP route. This address is reserved for documentation (RFC 5737), so no other route matches
+ * it.
+ */
+const DEFAULT_ROUTE_TARGET = '192.0.2.1';
 
 /**
  * Finds the address at which other hosts reach this host. Debian maps the name of the host to 127.0.1.1, so resolving
  * the name does not help.
  * @param towards the address of another host in the cluster's network
  */
-export async function ownAddress(towards: string = ELSEWHERE): Promise<string> {
+export async function ownAddress(towards: string = DEFAULT_ROUTE_TARGET): Promise<string> {
   const used = await addressTowards(towards);
   if (used !== undefined) return used;
   const found = ownAddresses();
@@ -40,8 +43,8 @@ export function ownAddresses(): readonly string[] {
 }
 
 /**
- * Returns the local address from which this host reaches `host`, or undefined if there is no route. Connecting a UDP
- * socket reveals this address, and sends nothing.
+ * Returns the local address from which this host reaches `host`, or undefined if there is no route. To find the
+ * address, this function connects a UDP socket, which sends no packet.
  */
 async function addressTowards(host: string): Promise<string | undefined> {
   const socket = createSocket('udp4');

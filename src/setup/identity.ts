@@ -30,8 +30,8 @@ export function appSubject({ name }: Pick<Host, 'name'>): Subject {
 }
 
 /**
- * Returns the names and addresses for the certificate of a database host. All addresses of this host are included,
- * because etcd rejects a peer that connects from an address missing from the peer's certificate.
+ * Returns the names and addresses for the certificate of a database host. The list has all addresses of this host,
+ * because etcd accepts a peer only if the peer's certificate lists the source address of the connection.
  */
 function databaseSubject({ name, address }: Host): Subject {
   const names = [address, ...ownAddresses(), '127.0.0.1', 'localhost', name, hostname()];
@@ -57,8 +57,8 @@ export async function signOwnCertificate(
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, everybody);
   await system.write(places.postgresKey, key, onlyPostgres);
-  // Write this file last, because the check above reads it. That way, if this run is interrupted, the next one writes
-  // all files again.
+  // Write this file last, because the check above skips all work if this file is up to date. If this run is interrupted
+  // earlier, the next run writes all files again.
   await system.write(places.postgresCert, cert, everybody);
   return true;
 }

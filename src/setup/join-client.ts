@@ -10,7 +10,7 @@ import { refusal } from './join-protocol.js';
 import { ports } from './places.js';
 import { isFrom, type Token } from './tokens.js';
 
-const LIMIT: Milliseconds = 15_000;
+const TIMEOUT: Milliseconds = 15_000;
 
 /** The CA certificate of the cluster, and the certificate of this host if it has one. */
 export interface Identity {
@@ -20,12 +20,12 @@ export interface Identity {
 }
 
 /**
- * Asks a database host for its CA certificate, and checks it against the fingerprint in the join token. This ensures
- * that the secret part of the token is never sent to a server outside the cluster.
+ * Asks a database host for its CA certificate, and checks the certificate against the fingerprint in the join token.
+ * This check ensures that the secret part of the token is never sent to a server outside the cluster.
  * @throws PgcmError with the code `unavailable` (no connection), or `refused` (the host belongs to another cluster)
  */
 export async function findAuthority(host: string, token: Token, signal: AbortSignal): Promise<string> {
-  const chain = await runWithDeadline(`connecting to ${host}`, LIMIT, signal, (on) => peerChain(host, on));
+  const chain = await runWithDeadline(`connecting to ${host}`, TIMEOUT, signal, (on) => peerChain(host, on));
   const authority = chain.find((certificate) => isFrom(token, certificate));
   if (authority !== undefined) return authority;
   throw new PgcmError(
@@ -66,7 +66,7 @@ export async function ask<T>(
   identity: Identity,
   signal: AbortSignal,
 ): Promise<T> {
-  const { status, text } = await runWithDeadline(`asking ${host}`, LIMIT, signal, (on) =>
+  const { status, text } = await runWithDeadline(`asking ${host}`, TIMEOUT, signal, (on) =>
     post(host, path, JSON.stringify(body), identity, on),
   );
   const value: unknown = JSON.parse(text);
@@ -105,7 +105,7 @@ function post(
 function unreachable(host: string, cause: unknown): PgcmError {
   return new PgcmError(
     'unavailable',
-    `cannot connect to ${host}, port ${ports.join}: ${describeError(cause)}. Check that it is a database host of the cluster. Run on ${host}: systemctl status pgcm-join.socket`,
+    `cannot connect to ${host}, port ${ports.join}: ${describeError(cause)}. Check that ${host} is a database host of the cluster. Run on ${host}: systemctl status pgcm-join.socket`,
     { cause },
   );
 }

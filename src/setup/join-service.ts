@@ -51,7 +51,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
     headersTimeout: REQUEST_LIMIT,
     handshakeTimeout: REQUEST_LIMIT,
   };
-  // A new host does not have the CA certificate yet, so the service includes it in the certificate chain.
+  // Send the CA certificate as part of the certificate chain, because a new host does not have it yet.
   const tls = { cert: `${cert}\n${authority.cert}`, key, ca: authority.cert, requestCert: true };
   const server = createServer({ ...tls, ...limits, rejectUnauthorized: false }, (request, response) => {
     const from = request.socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'an unknown address';
@@ -131,8 +131,9 @@ async function admit(
 }
 
 /**
- * @param configFile the path of postgresql.conf. It is empty if the file is in the data directory, because the new host
- * gets a copy of that directory anyway.
+ * Reads the PostgreSQL configuration files that a new database host needs.
+ * @param configFile the path of postgresql.conf, or '' if that file is in the data directory. For '', no files are
+ * returned, because the new host gets a copy of the data directory anyway.
  */
 async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {
   if (configFile === '') return {};
@@ -143,8 +144,8 @@ async function configurationFiles(configFile: string): Promise<DatabaseAnswer['f
 }
 
 /**
- * Checks the software versions of a joining host. It needs the same major version of PostgreSQL as the primary. Its
- * etcd must not be older than the etcd on this host.
+ * Checks the software versions of a joining host. The joining host needs the same major version of PostgreSQL as the
+ * primary. Its etcd must not be older than the etcd on the host that runs this join service.
  */
 function requireVersions(
   { secrets, etcdVersion, isExternalEtcd }: JoinServiceOptions,

@@ -98,7 +98,8 @@ export function leaveSteps(given: Departure, data: string, system: System): read
     {
       what: 'remove this host from etcd',
       run: async () => {
-        // Move the etcd leadership to another host first. Removing the leader would block etcd writes for some seconds.
+        // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
+        // etcd writes for some seconds.
         if (!isExternalEtcd) await etcd.leadElsewhere(signal);
         await forget(given);
         if (isExternalEtcd) return;
@@ -140,7 +141,7 @@ export async function removeHost(given: Departure): Promise<void> {
   }
   await requireOtherPrimary(
     given,
-    'No other member has replaced it. Start that host, or see "All members that may be promoted are lost" in docs/troubleshooting.md',
+    `No other member has been promoted. Start ${name}, or see "All members that may be promoted are lost" in docs/troubleshooting.md`,
   );
   await forget(given);
 }

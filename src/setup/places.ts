@@ -11,14 +11,14 @@ export const places = {
   cert: `${folder}/tls/host.crt`,
   key: `${folder}/tls/host.key`,
   /**
-   * Copies of host.crt and host.key, for PostgreSQL and PgBouncer. They are owned by the user that PostgreSQL runs as,
+   * Copies of host.crt and host.key, for PostgreSQL and PgBouncer. The copy of the key belongs to the user postgres,
    * because PostgreSQL checks the owner of its key file.
    */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,
   /** PostgreSQL settings for this host only. The main postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
-  /** The password of the role `replicator`, with which standbys connect to the primary. */
+  /** The password of the role `replicator`. Standbys use this role to connect to the primary. */
   standbyPassfile: `${folder}/standby.pgpass`,
   proxyPassword: `${folder}/proxy-password`,
   bouncerPassword: `${folder}/pgbouncer-password`,

@@ -8,7 +8,7 @@ import { until } from './steps.js';
 import { everybody, onlyPostgres, type System } from './system.js';
 
 const UNIT = 'pgcm-supervise';
-const LOOK = `Check the service log: journalctl --unit ${UNIT}`;
+const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
 
 /** Runs `pgcm create`, which initializes the PostgreSQL data directory of a new cluster. */
 export async function createDatabase(system: System, { passwords }: ClusterSecrets): Promise<void> {
@@ -33,7 +33,7 @@ export async function startSupervise(system: System): Promise<void> {
 export async function waitForPrimary(system: System, port: number, signal: AbortSignal): Promise<void> {
   const isPrimary = async (): Promise<boolean> =>
     (await sql(system, port, 'SELECT pg_is_in_recovery()')) === 'f';
-  await until('waiting until PostgreSQL is the primary', 60_000, isPrimary, LOOK, signal);
+  await until('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
 }
 
 /**
@@ -52,7 +52,7 @@ export async function waitForCopy(
     if (own !== undefined) report(own.doing);
     return own?.streams === true;
   };
-  await until('waiting for the copy of the data', 24 * 3_600_000, streams, LOOK, signal);
+  await until('waiting for the copy of the data', 24 * 3_600_000, streams, SEE_LOG_ADVICE, signal);
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */
@@ -61,9 +61,11 @@ const PROTECT_PASSWORDS = `
   SET password_encryption = 'scram-sha-256';`;
 
 /**
- * Creates the role for `pgcm proxy`, and the role and database `app` for applications. Also creates the function
- * pgcm.clients, which selects the roles whose password hashes are copied to PgBouncer. An administrator can redefine
- * pgcm.clients to select other roles.
+ * Creates:
+ * - the role `pgcm_proxy`, for `pgcm proxy`
+ * - the role `app` and the database `app`, for applications
+ * - the function pgcm.clients. It selects the roles whose password hashes are copied to PgBouncer. An administrator
+ *   can redefine the function to select other roles.
  */
 export async function createRoles(
   system: System,

@@ -30,7 +30,7 @@ export interface Renewal {
 /** Renews the certificate of this host before it expires, and updates `etcd-endpoints` in the config file. */
 export async function renew(given: Renewal): Promise<void> {
   const { system, isExternalEtcd, say, signal } = given;
-  if (!isExternalEtcd) await noteEndpoints(given);
+  if (!isExternalEtcd) await updateEtcdEndpoints(given);
   const authority = await readAuthority(system);
   const isNew =
     authority === undefined
@@ -51,7 +51,7 @@ export async function renew(given: Renewal): Promise<void> {
   await system.run('rm', ['-f', places.reloadPending]);
 }
 
-async function noteEndpoints({ system, etcd, say, signal }: Renewal): Promise<void> {
+async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Promise<void> {
   const members = await new EtcdAdmin(etcd).members(signal);
   const endpoints = members.flatMap(({ clientUrls }) => clientUrls);
   const config = (await system.read(places.config)) ?? '';
@@ -60,7 +60,9 @@ async function noteEndpoints({ system, etcd, say, signal }: Renewal): Promise<vo
   }
 }
 
-/** Renews the certificate of an application host. Asks one database host after another until one of them signs it. */
+/**
+ * Renews the certificate of an application host. Asks the database hosts in turn until one issues a new certificate.
+ */
 async function renewThroughService({ system, etcd, log, signal }: Renewal): Promise<boolean> {
   const cert = (await system.read(places.cert)) ?? '';
   if (!isDue(cert, Date.now())) return false;

@@ -43,7 +43,7 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
   }
 }
 
-const PAUSE: Milliseconds = 200;
+const POLL_INTERVAL: Milliseconds = 200;
 
 /**
  * Polls `check` until it returns true.
@@ -70,6 +70,6 @@ export async function until(
       const why = `pgcm gave up after ${formatDuration(limit)}${problem}`;
       throw new PgcmError('timed-out', `${what}: ${why}. ${advice}`);
     }
-    if ((await sleep(PAUSE, signal)) === 'aborted') throw abortError(signal, what);
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, what);
   }
 }

@@ -66,8 +66,8 @@ export class System {
   }
 
   /**
-   * Replaces a file atomically. Its folder is created if it is missing. This method never writes through a symbolic
-   * link, because another user may own the folder and could point a link at one of root's files.
+   * Replaces a file atomically. Creates the parent folder if that folder is missing. Never writes through a symbolic
+   * link: another user may own the folder, and could point a link at one of root's files.
    * @returns whether the content has changed
    */
   async write(path: string, content: string, access: Access): Promise<boolean> {

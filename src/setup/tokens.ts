@@ -7,22 +7,20 @@ import type { Milliseconds } from '../domain/time.js';
 import { fingerprintOf } from './certificates.js';
 
 /**
- * A token lets a host join the cluster (`pgcm join --token`). It has three parts, with the following lengths in bytes.
+ * A token lets a host join the cluster (`pgcm join --token`). It consists of an id, a secret and a fingerprint. These
+ * constants are the lengths of the three parts.
  */
-const ID = 8;
-const SECRET = 16;
-const FINGERPRINT = 16;
+const ID_BYTES = 8;
+const SECRET_BYTES = 16;
+const FINGERPRINT_BYTES = 16;
 
-const VALID: Milliseconds = 3_600_000;
+const LIFETIME: Milliseconds = 3_600_000;
 
 /** A decoded token. */
 export interface Token {
   readonly id: string;
   readonly secret: string;
-  /**
-   * Identifies the certificate authority of the cluster. The joining host uses it to verify the server that it connects
-   * to.
-   */
+  /** The fingerprint of the cluster's CA certificate. The joining host uses the fingerprint to verify the server. */
   readonly fingerprint: Buffer;
 }
 
@@ -43,7 +41,7 @@ const stored = z.object({
   until: z.number(),
   /** How many hosts may join. */
   hosts: z.number(),
-  /** Public key hashes of the hosts that have joined, so that a host that retries is not counted twice. */
+  /** The hashes of the public keys of all hosts that have joined. They keep a retry from counting as another host. */
   joined: z.array(z.string()),
 });
 
@@ -52,27 +50,27 @@ type Stored = z.infer<typeof stored>;
 /** @throws PgcmError with the code `usage` if `text` is not a token */
 export function parseToken(text: string): Token {
   const bytes = Buffer.from(text, 'base64url');
-  if (!/^[\w-]+$/.test(text) || bytes.length !== ID + SECRET + FINGERPRINT) {
+  if (!/^[\w-]+$/.test(text) || bytes.length !== ID_BYTES + SECRET_BYTES + FINGERPRINT_BYTES) {
     throw new PgcmError(
       'usage',
       'this is not a complete token. For a new token, run on a database host: pgcm token',
     );
   }
   return {
-    id: bytes.subarray(0, ID).toString('hex'),
-    secret: bytes.subarray(ID, ID + SECRET).toString('hex'),
-    fingerprint: bytes.subarray(ID + SECRET),
+    id: bytes.subarray(0, ID_BYTES).toString('hex'),
+    secret: bytes.subarray(ID_BYTES, ID_BYTES + SECRET_BYTES).toString('hex'),
+    fingerprint: bytes.subarray(ID_BYTES + SECRET_BYTES),
   };
 }
 
 export const isFrom = ({ fingerprint }: Token, authority: string): boolean =>
-  timingSafeEqual(fingerprintOf(authority).subarray(0, FINGERPRINT), fingerprint);
+  timingSafeEqual(fingerprintOf(authority).subarray(0, FINGERPRINT_BYTES), fingerprint);
 
 /** The tokens that were created on this host. Each token is a file. */
 export class Tokens {
   readonly #folder: string;
   /** Serialises calls to `use()`, because each call reads and rewrites the token's file. */
-  #last: Promise<unknown> = Promise.resolve();
+  #lastUse: Promise<unknown> = Promise.resolve();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -85,13 +83,13 @@ export class Tokens {
     now: number,
   ): Promise<string> {
     await this.#removeExpired(now);
-    const [id, secret] = [randomBytes(ID), randomBytes(SECRET)];
-    // A token must not begin with a hyphen, because it would look like an option. Clearing the first bit makes the
-    // base64url encoding begin with a letter.
+    const [id, secret] = [randomBytes(ID_BYTES), randomBytes(SECRET_BYTES)];
+    // A token must not begin with a hyphen, because it would look like a command-line option. Clearing the first bit
+    // makes the base64url encoding begin with a letter.
     id.writeUInt8(id.readUInt8() & 0x7f);
-    const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + VALID, joined: [] };
+    const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + LIFETIME, joined: [] };
     await this.#write(id.toString('hex'), token);
-    return Buffer.concat([id, secret, fingerprintOf(authority).subarray(0, FINGERPRINT)]).toString(
+    return Buffer.concat([id, secret, fingerprintOf(authority).subarray(0, FINGERPRINT_BYTES)]).toString(
       'base64url',
     );
   }
@@ -101,8 +99,8 @@ export class Tokens {
    * @throws PgcmError with the code `forbidden` if the token is rejected
    */
   use(token: Pick<Token, 'id' | 'secret'>, host: Applicant, now: number): Promise<void> {
-    const admitted = this.#last.then(() => this.#use(token, host, now));
-    this.#last = admitted.catch(() => undefined);
+    const admitted = this.#lastUse.then(() => this.#use(token, host, now));
+    this.#lastUse = admitted.catch(() => undefined);
     return admitted;
   }
 

@@ -8,12 +8,15 @@ import { runUntil } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import { planOf, type SwitchoverContext } from './context.js';
 
-/** `pgcm failover` waits this much longer than the proxies do, so that a proxy that times out can still report why. */
+/**
+ * Each proxy has a timeout for pausing or resuming its clients. `pgcm failover` waits for that timeout plus this
+ * margin, so that a proxy that times out can still report why.
+ */
 const GRACE: Milliseconds = 1_000;
 
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
- * in the meantime. Does not wait for proxies that --force excludes (`exempt` in the switchover plan).
+ * in the meantime. Does not wait for the faulty proxies in `plan.exempt`, which --force tells pgcm to ignore.
  * @returns the ids of the proxies that have paused their clients
  * @throws PgcmError as soon as a proxy fails to pause or disappears, or if a proxy does not report in time
  */
@@ -27,8 +30,8 @@ export async function untilProxiesPaused(
   const missing = ({ proxies }: ProxyListing): readonly string[] => {
     const counted = proxies.filter(({ id }) => !exempt.has(id));
     for (const { id } of counted) expected.add(id);
-    // Record which proxies `untilProxiesRun` must wait for later. Include those that have not reported a pause yet:
-    // they may have paused already, with the report still on its way.
+    // Record the proxies that may have paused. Later, `untilProxiesRun` waits for them to resume. Include proxies that
+    // have not reported a pause yet, because their report may still be on its way.
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
     for (const { id } of counted.filter((proxy) => isPaused(proxy, context))) paused.add(id);
@@ -62,9 +65,9 @@ function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean
 }
 
 /**
- * Waits until every proxy that may have paused reports that it has resumed its clients.
- * @param revision the etcd revision at which the primary's address was written. If set, also waits until each proxy has
- * applied this revision or a newer one.
+ * Waits until the proxies report that they have resumed their clients. This covers every proxy that may have paused.
+ * @param revision the etcd revision at which the primary's address was written. If `revision` is set, this function
+ * also waits until each proxy has applied that revision or a newer one.
  * @throws PgcmError `timed-out` with the ids of the proxies that did not report in time
  */
 export async function untilProxiesRun(
@@ -87,7 +90,7 @@ export async function untilProxiesRun(
   };
   await untilNoneMissing(context, missing, context.options.resumeTimeout + GRACE, signal, {
     what: 'that they had resumed their clients',
-    then: 'these clients continue after pause-expiry; see the log of pgcm proxy on their hosts',
+    then: 'their clients continue after the pause-expiry timeout; see the logs of these proxies',
     event: events.clientsResume,
   });
 }

@@ -65,7 +65,7 @@ export interface Pausing {
   readonly since: Milliseconds;
   /** The route (the primary's address) that etcd held before the move. */
   readonly from: Route;
-  /** Nodes that have PgBouncers but no registered proxy. `pgcm supervise` pauses these PgBouncers. */
+  /** Nodes that have PgBouncers but no registered proxy. On these nodes, `pgcm supervise` pauses the PgBouncers. */
   readonly byRpc: readonly NodeApi[];
   /** The ids of all proxies that may have paused their clients. */
   readonly proxies: ReadonlySet<string>;
@@ -74,14 +74,16 @@ export interface Pausing {
 }
 
 export interface Plan {
-  /** The name of the old primary. `timeline` is its timeline before the move. */
+  /** The name of the old primary. */
   readonly primary: string;
+  /** The timeline of the old primary before the move. */
   readonly timeline: number;
   readonly target: string;
   /** The address of the future primary, as stored in etcd. Undefined if etcd has none. */
   readonly targetAddress: Address | undefined;
   /**
-   * Proxies and nodes that do not work properly. With --force, the primary moves even if their clients are not paused.
+   * Faulty proxies and nodes that may be unable to pause their clients. With --force, the switchover does not wait for
+   * them to pause.
    */
   readonly exempt: ReadonlySet<string>;
 }
@@ -92,7 +94,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   readonly holder: LockHolder;
   /** Interrupts the switchover, as Ctrl-C does. This function is assigned when the switchover starts. */
   stop: (reason: unknown) => void;
-  /** This field and the next two are filled in by the steps `check` and `lock`. */
+  /** The steps `check` and `lock` fill in `facts`, `findings` and `plan`. */
   facts: Facts | undefined;
   findings: readonly Finding[];
   plan: Plan | undefined;

@@ -13,9 +13,9 @@ import { formatDuration } from '../util/durations.js';
 import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
 
 /**
- * The time limit for inspecting a node. An inspection may take about 2 s longer than a health check, because it has to
- * find out whether a walsender has lost its standby. Clients are normally not paused yet, so they do not notice this
- * delay.
+ * The time limit for inspecting a node. An inspection may take about 2 s longer than a health check, because the
+ * inspection must find out whether a walsender has lost its standby. Inspections normally run before the pause, so
+ * clients do not notice this delay.
  */
 export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
   return healthCheckTimeout + 3_000;
@@ -38,9 +38,7 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
   return refusing(context.findings, options);
 }
 
-/**
- * With --force, a switchover does not wait for a proxy or node with one of these findings to confirm the pause.
- */
+/** A proxy or node with one of these findings is exempt: with --force, pgcm does not wait for it to pause. */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
 function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {
@@ -61,9 +59,9 @@ function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undef
 }
 
 /**
- * Findings that often disappear by themselves, and how long pgcm waits for each to disappear. For example, after a
- * failover it takes about a second until a standby is eligible for promotion. It can take several seconds if the
- * cluster manager has a long monitoring interval.
+ * The kinds of findings that often disappear by themselves, and how long pgcm waits for each kind to disappear. For
+ * example, after a failover, a standby needs about a second to become eligible for promotion. It can need several
+ * seconds if the cluster manager has a long monitoring interval.
  */
 const settling: Readonly<Record<string, Milliseconds>> = {
   'pending-action': 10_000,

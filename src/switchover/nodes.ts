@@ -7,8 +7,8 @@ import { sleep } from '../util/deadline.js';
 import type { SwitchoverContext } from './context.js';
 
 /**
- * Returns the mandate, which proves to a node that this `pgcm failover` process holds the failover lock in etcd. Every
- * request that changes something includes the mandate.
+ * Returns the mandate: the proof that this `pgcm failover` process holds the failover lock in etcd. pgcm sends the
+ * mandate with every request that changes something on a node.
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'there is no mandate before the lock is held');
@@ -36,9 +36,9 @@ export function apisFirst(
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Retries a request while it fails with `unavailable`. This covers short outages such as a restart of `pgcm supervise`,
- * which takes up to a second. Use it only for idempotent requests.
- * @param signal ends the retries. The last error is then thrown.
+ * Retries a request as long as it fails with `unavailable`. The retries bridge short outages, such as a restart of
+ * `pgcm supervise` (up to a second). Use this function only for idempotent requests.
+ * @param signal if it is aborted, the retries end, and the last error is thrown
  */
 export async function insist<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
   for (;;) {

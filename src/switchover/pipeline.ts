@@ -28,8 +28,8 @@ export interface Step<C> {
    */
   readonly undo?: Undo<C>;
   /**
-   * The name of an undo that this step replaces. For example, a successful switchover resumes the clients in a regular
-   * step. Once that step has begun, the undo that would resume them (`release`) is dropped.
+   * The name of an undo that this step replaces. Once this step has begun, the pipeline no longer runs that undo. For
+   * example, a successful switchover resumes the clients in a regular step, which replaces the undo `release`.
    */
   readonly undoes?: string;
   /**
@@ -43,19 +43,19 @@ export interface Step<C> {
    */
   readonly cleanup?: true;
   /**
-   * The maximum duration of the step. Required for every step that can still run after Ctrl-C, so that pgcm can tell
-   * the user how much longer they may have to wait.
+   * The maximum duration of the step. Every step that can still run after Ctrl-C needs a timeout. pgcm uses these
+   * timeouts to tell the user how long the remaining steps may take.
    */
   readonly timeout?: (context: C) => Milliseconds;
   /**
-   * @param signal aborted if the user presses Ctrl-C or pgcm loses the failover lock. It is never aborted if `cleanup`
-   * is set.
+   * @param signal aborted if the user presses Ctrl-C or pgcm loses the failover lock. The signal of a clean-up step
+   * (see `cleanup`) is never aborted.
    */
   run(context: C, signal: AbortSignal): Promise<void>;
 }
 
 export interface PipelineResult {
-  /** The step whose failure stopped the pipeline. Clean-up steps never stop it: see `cleanupFailures`. */
+  /** The step whose failure stopped the pipeline. A failed clean-up step is listed in `cleanupFailures` instead. */
   readonly failure: { readonly step: string; readonly refuses: boolean; readonly error: unknown } | undefined;
   readonly cleanupFailures: readonly { readonly name: string; readonly error: unknown }[];
   /** Steps and undos, in the order in which they ran. */
@@ -88,12 +88,12 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
 }
 
 /**
- * Runs the steps in order. A failed step stops the pipeline, unless it is a clean-up step. At the end, the pipeline
- * runs every undo that is still registered, even if some of them fail. The undo that resumes the clients runs first.
- * The other undos follow in reverse step order.
+ * Runs the steps in order. If a step fails, the pipeline stops, except after a failed clean-up step. At the end, the
+ * pipeline runs every undo that is still registered, even if some undos fail. The undo that resumes the clients runs
+ * first. The other undos follow in reverse step order.
  *
- * @param signal aborts the current step, unless it is a clean-up step
- * @param onStep called each time a step begins, with this step and all later steps
+ * @param signal aborts the current step. Clean-up steps ignore this signal.
+ * @param onStep called each time a step begins. It receives that step and all later steps.
  */
 export async function runPipeline<C>(
   steps: readonly Step<C>[],

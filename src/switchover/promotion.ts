@@ -13,15 +13,14 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * How long the target (the future primary) may delay its answer to an early probe. An early probe asks whether the
- * target accepts writes, before etcd names it as primary. It is a long poll, which returns as soon as the target is
- * promoted.
+ * Before etcd names the target (the future primary) as primary, pgcm already asks the target whether it accepts writes.
+ * This early probe is a long poll: the target answers as soon as it is promoted, or after this time at the latest.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
 
-/** A successful probe stays valid for this long, so pgcm does not have to repeat it. */
-const FRESH: Milliseconds = 500;
+/** If an early probe succeeded at most this long ago, pgcm skips the final probe. */
+const PROBE_MAX_AGE: Milliseconds = 500;
 
 /** Waits until etcd names the target as primary, and the target accepts writes. @returns the new route */
 export async function untilPrimary(
@@ -48,9 +47,9 @@ export async function untilPrimary(
 }
 
 /**
- * Probes the target during its promotion. By the time etcd has the new route, pgcm usually knows that the target
- * accepts writes. This saves a final probe, and shortens the pause by a few milliseconds. The probes also tell `pgcm
- * supervise` on the target to expect a promotion, so that it notices the promotion sooner.
+ * Probes the target during its promotion. When etcd gets the new route, these probes have usually shown already that
+ * the target accepts writes. Then pgcm needs no final probe, and the pause is a few milliseconds shorter. The probes
+ * also tell `pgcm supervise` on the target to expect a promotion, so that it notices the promotion sooner.
  */
 class TargetProber {
   readonly #context: SwitchoverContext;
@@ -64,7 +63,7 @@ class TargetProber {
 
   /** Whether the target has just reported that it accepts writes. */
   get isFresh(): boolean {
-    return this.#provenAt !== undefined && monotonic() - this.#provenAt <= FRESH;
+    return this.#provenAt !== undefined && monotonic() - this.#provenAt <= PROBE_MAX_AGE;
   }
 
   /** Never throws, because a failed probe does no harm: `untilPrimary` probes the target again if necessary. */
@@ -87,7 +86,8 @@ class TargetProber {
 }
 
 /**
- * Waits until the route points to the target. @throws PgcmError with the code `conflict` if a third node became primary
+ * Waits until the route in etcd points to the target.
+ * @throws PgcmError with the code `conflict` if the route points to neither the old primary nor the target
  */
 async function untilPublished(
   { watched, routes, pausing }: SwitchoverContext,

@@ -45,8 +45,8 @@ function toOf({ plan, move }: SwitchoverContext): SwitchoverReport['to'] {
 }
 
 /**
- * The longest wait of a client, according to the proxies. Returns undefined if none of the proxies that paused is still
- * registered in etcd.
+ * The longest wait of a client, according to the proxies that paused. Only proxies that are still registered in etcd
+ * count. Returns undefined if there are none.
  */
 function longestWait({ watched, pausing }: SwitchoverContext): Milliseconds | undefined {
   const states = watched?.proxies.newest?.proxies.filter(({ id }) => pausing?.proxies.has(id)) ?? [];

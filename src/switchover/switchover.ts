@@ -18,7 +18,8 @@ import { rejoin } from './steps/rejoin.js';
 /**
  * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
  * earlier step fails, pgcm undoes every step that has begun. The undo actions are `release`, `unmigrate` and `unlock`.
- * A successful run needs these actions too, so `undoing()` adds them to the list as regular steps.
+ * A successful switchover must run these three actions too. `undoing(step)` turns the undo action of `step` into a
+ * regular step.
  */
 export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   check,
@@ -50,7 +51,7 @@ export async function runSwitchover(
   const stopping = new AbortController();
   let unfinished = steps;
   context.stop = (reason) => {
-    logWhatGoesOn(context, reason, unfinished);
+    warnIfSwitchoverContinues(context, reason, unfinished);
     stopping.abort(reason);
   };
   const onInterrupt = (): void => context.stop(interrupt.reason);
@@ -70,10 +71,11 @@ export async function runSwitchover(
 }
 
 /**
- * Warns that the switchover continues despite Ctrl-C or the loss of the failover lock, and says how much longer it may
- * take. Logs nothing if pgcm has not started to move the primary, because the switchover then simply stops.
+ * Called after Ctrl-C, or when the failover lock is lost. Once the move of the primary has begun, the switchover
+ * continues anyway. This function then logs a warning with the maximum remaining time. Before the move, the switchover
+ * simply stops, so this function logs nothing.
  */
-function logWhatGoesOn(
+function warnIfSwitchoverContinues(
   context: SwitchoverContext,
   reason: unknown,
   unfinished: readonly Step<SwitchoverContext>[],
@@ -93,7 +95,7 @@ function logWhatGoesOn(
   log.warn(
     events.failoverInterrupted,
     { reason: describeError(reason), step: unfinished[0]?.name, at_most: formatDuration(most) },
-    `${what}; ${next}; in that case, paused clients continue after pause-expiry, or as soon as you run: pgcm cleanup`,
+    `${what}; ${next}; if pgcm cannot finish, paused clients continue after pause-expiry, or as soon as you run: pgcm cleanup`,
   );
 }
 

@@ -34,12 +34,12 @@ export interface HttpServer extends Service {
 }
 
 /** The time limit for receiving a request. It can be short, because a health check request is tiny. */
-const HEADERS_WITHIN: Milliseconds = 2_000;
-const IDLE: Milliseconds = 10_000;
-const LARGEST_HEADERS = 4_096;
-const LONGEST_URL = 1_024;
+const REQUEST_TIMEOUT: Milliseconds = 2_000;
+const IDLE_TIMEOUT: Milliseconds = 10_000;
+const MAX_HEADER_BYTES = 4_096;
+const MAX_URL_LENGTH = 1_024;
 /** The maximum number of open connections. This is plenty for load balancer health checks and Prometheus. */
-const MOST_CONNECTIONS = 128;
+const MAX_CONNECTIONS = 128;
 /** How long a shutdown waits for responses in flight. Sending one normally takes only a few milliseconds. */
 const SHUTDOWN_GRACE: Milliseconds = 250;
 
@@ -53,14 +53,14 @@ export function httpServer(options: HttpServerOptions): HttpServer {
     name: 'http',
     listening,
     async run(signal) {
-      const connections = new ConnectionLimit(MOST_CONNECTIONS);
+      const connections = new ConnectionLimit(MAX_CONNECTIONS);
       const server = http.createServer(
         {
-          maxHeaderSize: LARGEST_HEADERS,
-          headersTimeout: HEADERS_WITHIN,
-          requestTimeout: HEADERS_WITHIN,
-          keepAliveTimeout: IDLE,
-          connectionsCheckingInterval: HEADERS_WITHIN / 2,
+          maxHeaderSize: MAX_HEADER_BYTES,
+          headersTimeout: REQUEST_TIMEOUT,
+          requestTimeout: REQUEST_TIMEOUT,
+          keepAliveTimeout: IDLE_TIMEOUT,
+          connectionsCheckingInterval: REQUEST_TIMEOUT / 2,
         },
         (request, response) => {
           response.once('close', connections.begin(request.socket));
@@ -69,7 +69,7 @@ export function httpServer(options: HttpServerOptions): HttpServer {
       );
       server.on('connection', (socket) => connections.add(socket));
       // Closes stalled connections, for example if a client does not read the response.
-      server.setTimeout(IDLE);
+      server.setTimeout(IDLE_TIMEOUT);
       const port = await listen(server, options);
       // An error on one connection must not bring down the server.
       server.on('error', (error) => options.log.warn(events.serverRequest, { error: describeError(error) }));
@@ -83,7 +83,7 @@ export function httpServer(options: HttpServerOptions): HttpServer {
 
 function listen(server: Server, { host, port, address }: HttpServerOptions): Promise<number> {
   return new Promise((resolve, reject) => {
-    const onError = (cause: NodeJS.ErrnoException): void => reject(refusal(cause, address, port));
+    const onError = (cause: NodeJS.ErrnoException): void => reject(listenError(cause, address, port));
     server.once('error', onError);
     server.listen({ port, host, exclusive: true }, () => {
       server.off('error', onError);
@@ -92,7 +92,7 @@ function listen(server: Server, { host, port, address }: HttpServerOptions): Pro
   });
 }
 
-function refusal(cause: NodeJS.ErrnoException, address: string, port: number): PgcmError {
+function listenError(cause: NodeJS.ErrnoException, address: string, port: number): PgcmError {
   if (cause.code !== 'EADDRINUSE') {
     return new PgcmError('unavailable', `http-address ${address}: pgcm cannot listen on this address`, {
       cause,
@@ -100,8 +100,8 @@ function refusal(cause: NodeJS.ErrnoException, address: string, port: number): P
   }
   const text =
     `http-address ${address}: another program already listens on port ${port}. To see which program, run ss -ltnp. ` +
-    'Choose another port, or set http-address to off. If the other program is also a daemon of pgcm, write the address ' +
-    'without a port: then each daemon uses its own default port';
+    'Choose another port, or set http-address to off. If the other program is also a pgcm daemon, remove the port ' +
+    'from http-address: then each daemon uses its own default port';
   return new PgcmError('port-in-use', text, { cause });
 }
 
@@ -128,7 +128,7 @@ async function replyTo(request: IncomingMessage, pages: ReadonlyMap<string, Page
   if (headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0')) {
     return plain(413, 'a request must not have a body');
   }
-  if ((request.url ?? '').length > LONGEST_URL) return plain(414, 'the URL is too long');
+  if ((request.url ?? '').length > MAX_URL_LENGTH) return plain(414, 'the URL is too long');
   const { path, query } = pathOf(request);
   const page = pages.get(path);
   if (page === undefined)

@@ -29,14 +29,14 @@ export function createLog({ write, format }: LogOptions): Log {
 }
 
 /**
- * Returns a Log that adds the `common` fields to every event. It does not use a pino child logger, which would write a
- * field twice if the field is in both `common` and the event.
+ * Returns a Log that adds the `common` fields to every event. A pino child logger is not suitable: if `common` and the
+ * event had the same field, the child logger would write that field twice.
  */
 function wrap(logger: Logger, common: Fields): Log {
   const at =
     (level: 'info' | 'warn' | 'error') =>
     (event: EventName, fields: Fields = {}, msg?: string): void =>
-      logger[level]({ event, ...plain({ ...common, ...fields }) }, msg);
+      logger[level]({ event, ...toJsonFields({ ...common, ...fields }) }, msg);
   return {
     info: at('info'),
     warn: at('warn'),
@@ -46,16 +46,16 @@ function wrap(logger: Logger, common: Fields): Log {
 }
 
 /** Converts bigint values, because JSON has no bigint. Leaves out undefined fields. */
-function plain(fields: Fields): Record<string, unknown> {
+function toJsonFields(fields: Fields): Record<string, unknown> {
   return Object.fromEntries(
     Object.entries(fields)
       .filter(([, value]) => value !== undefined)
-      .map(([key, value]) => [key, typeof value === 'bigint' ? exact(value) : value]),
+      .map(([key, value]) => [key, typeof value === 'bigint' ? toJsonValue(value) : value]),
   );
 }
 
 /** Converts the value to a number. Values above 2^53 become strings, because a JSON number would lose precision. */
-function exact(value: bigint): number | string {
+function toJsonValue(value: bigint): number | string {
   return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
 }
 

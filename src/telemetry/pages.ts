@@ -13,12 +13,12 @@ export function healthPage(check: () => HealthAnswer): Page {
 
 /**
  * Like `healthPage`, but the request can set the maximum replication lag, in bytes of WAL: `?lag=1048576` or
- * `?lag=16MB`. If the request has no `lag`, the argument `usual` is the maximum.
+ * `?lag=16MB`. If the request has no `lag`, the maximum is `defaultMaxLag`.
  */
-export function lagPage(usual: number, check: (mostLag: number) => HealthAnswer): Page {
+export function lagPage(defaultMaxLag: number, check: (mostLag: number) => HealthAnswer): Page {
   return (query) => {
     const text = query.get('lag');
-    const lag = text === null ? usual : bytes(text);
+    const lag = text === null ? defaultMaxLag : bytes(text);
     if (lag === undefined)
       return plain(
         400,
@@ -48,8 +48,8 @@ function bytes(text: string): number | undefined {
 }
 
 /**
- * The metrics for Prometheus. Each request reads them from the state of the daemon. prom-client is loaded on the first
- * request, which saves memory if the metrics are never scraped.
+ * The metrics for Prometheus. Each request reads their current values from the daemon. The library prom-client is
+ * loaded on the first request, which saves memory if the metrics are never scraped.
  *
  * @param onRead called at each request
  */
@@ -64,8 +64,8 @@ export function metricsPage(metrics: readonly Metric[], onRead: () => void = () 
 }
 
 /**
- * Creates a new registry, because prom-client's global one would mix the metrics of daemons that run in the same
- * process.
+ * Creates a new registry, because several daemons may run in one process. The global registry of prom-client would mix
+ * their metrics.
  */
 async function registryOf(metrics: readonly Metric[]): Promise<Registry> {
   // Import only parts of prom-client. The whole package would need up to 8 MB more memory.

@@ -33,8 +33,8 @@ export interface Source {
   readonly name: string;
   /**
    * When the source (for example etcd or PostgreSQL) last answered, on the monotonic clock. Returns undefined if it has
-   * never answered. In `pgcm proxy`, the `pgbouncer` source is special: it returns the last time that all PgBouncers
-   * were known to point to the current primary.
+   * never answered. In `pgcm proxy`, the `pgbouncer` source is special: its `heardAt` is the last time that all
+   * PgBouncers were known to point to the current primary.
    */
   readonly heardAt: () => Milliseconds | undefined;
 }

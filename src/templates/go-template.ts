@@ -13,8 +13,8 @@ export interface Translation {
    */
   readonly text: string;
   /**
-   * Whether the template contains a Go-style comment. If such a comment is alone on its line, Handlebars would remove
-   * the whole line, whereas Go keeps the line break.
+   * Whether the template contains a Go-style comment. If a comment is alone on its line, Go keeps the line break, but
+   * Handlebars removes it by default. The caller must then turn off this default (`ignoreStandalone`).
    */
   readonly hasGoComment: boolean;
   /** The first `{{...}}` expression that cannot be translated. */
@@ -22,8 +22,8 @@ export interface Translation {
 }
 
 /**
- * Matches each `{{...}}`. The pattern for comments comes first, because a comment may contain any text. In Handlebars,
- * a backslash before `{{` is an escape.
+ * Matches each `{{...}}`. The patterns for comments come first, because a comment may contain `}}`. The group `escape`
+ * captures a backslash before `{{`, which makes Handlebars treat the braces as plain text.
  */
 const MUSTACHE =
   /(?<escape>\\?)(?<all>\{\{(?:!--[^]*?--~?\}\}|~!--[^]*?--~?\}\}|[-~]?\s*\/\*[^]*?\*\/\s*[-~]?\}\}|(?<body>[^]*?)\}\}))/g;
@@ -80,7 +80,7 @@ function reasonGoOnly(body: string, all: string): string | undefined {
   const action = body.replace(/^-\s/, '').trim();
   const advice = 'use the syntax of Handlebars, for example {{#if Host}}...{{/if}}';
   if (GO_WORDS.test(action)) {
-    return `pgcm does not support ${quote(all)}, an action of Go's templates: ${advice}`;
+    return `${quote(all)} is an action of Go's templates, which pgcm does not support: ${advice}`;
   }
   if (/^\$|\||:=|^[`"'(]|^\.$/.test(action) && !/\bas\s*\|/.test(action)) {
     return `pgcm does not support the expression ${quote(all)}: use only names, such as {{.Host}}`;

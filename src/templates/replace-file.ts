@@ -33,12 +33,12 @@ const TEMPORARY_IS_STALE_AFTER = 60_000;
 const openFile = promisify(open);
 const flush = promisify(fsync);
 
-let count = 0;
+let temporaryCount = 0;
 
-/** The target paths whose leftover temporary files this process has already cleaned up. */
-const swept = new Set<string>();
+/** The files for which this process has already deleted abandoned temporary files. */
+const cleanedTargets = new Set<string>();
 
-/** The owner and mode of the new file. Any that are undefined are copied from the old file. */
+/** The owner and mode of the new file. If a field is undefined, its value is copied from the old file. */
 export interface Attributes {
   readonly uid?: number | undefined;
   readonly gid?: number | undefined;
@@ -48,16 +48,16 @@ export interface Attributes {
 export interface Replacing {
   readonly attributes?: Attributes;
   /**
-   * Called before the new file replaces the old file, with the path of the new file. If this function throws, the old
-   * file stays.
+   * Receives the path of the temporary file, just before that file replaces the old file. If this function throws, the
+   * old file stays.
    */
   readonly beforeRename?: (temporary: string) => Promise<void>;
 }
 
 /**
  * Replaces a file, unless the file already has this content, owner and mode. Readers always see either the old or the
- * new content, even after a power loss. For this, pgcm writes a temporary file in the same folder, flushes it to the
- * disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
+ * new content, even after a power loss. To ensure this, pgcm writes a temporary file in the same folder, flushes it to
+ * the disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
  *
  * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
  * this write during a switchover. Only the calls that are most likely to block on a stalled disk are asynchronous.
@@ -82,9 +82,9 @@ export async function writeConfigFile(
       hasAttributes(existing, replacing.attributes) &&
       content.equals(readFileSync(target));
     if (!isThere) await replace(target, content, { existing, ...replacing }, signal);
-    // Only a killed process leaves temporary files behind. So this process has to look for them only once.
-    if (!swept.has(target)) await removeStaleTemporaries(target);
-    swept.add(target);
+    // Temporary files remain only if an earlier process was killed. So one cleanup per target is enough.
+    if (!cleanedTargets.has(target)) await removeStaleTemporaries(target);
+    cleanedTargets.add(target);
     return isThere ? 'unchanged' : 'written';
   } catch (error) {
     if (error instanceof PgcmError) throw error;
@@ -119,8 +119,8 @@ async function replace(
   { existing, attributes, beforeRename }: Replacement,
   signal: AbortSignal,
 ): Promise<void> {
-  count += 1;
-  const temporary = join(dirname(target), `${temporaryPrefix(target)}${pid}-${count}`);
+  temporaryCount += 1;
+  const temporary = join(dirname(target), `${temporaryPrefix(target)}${pid}-${temporaryCount}`);
   try {
     await writeTemporary(temporary, content, existing, attributes);
     await beforeRename?.(temporary);
@@ -129,7 +129,7 @@ async function replace(
   } catch (error) {
     await rm(temporary, { force: true }).catch((failure: unknown) => {
       throw new Error(
-        `${describeError(error)}; the temporary file ${temporary} could not be deleted, either: ${describeError(failure)}`,
+        `${describeError(error)}; in addition, the temporary file ${temporary} could not be deleted: ${describeError(failure)}`,
         {
           cause: error,
         },
@@ -209,7 +209,7 @@ function temporaryPrefix(target: string): string {
   return `.${basename(target)}.pgcm-`;
 }
 
-/** Deletes abandoned temporary files beside the target. The target must already be up to date. */
+/** Deletes abandoned temporary files in the target's folder. Call this only when the target has its new content. */
 async function removeStaleTemporaries(target: string): Promise<void> {
   try {
     await removeStaleBeside(target);
@@ -225,8 +225,8 @@ async function removeStaleBeside(target: string): Promise<void> {
     const owner = name.startsWith(prefix) ? /^(\d+)-\d+$/.exec(name.slice(prefix.length))?.[1] : undefined;
     if (owner === undefined) continue;
     const path = join(dirname(target), name);
-    // This process is not writing to the target now. So a temporary file with the pid of this process is from an
-    // earlier process that had the same pid.
+    // This process has finished writing the target. So if a temporary file has our pid in its name, an earlier process
+    // with the same pid left it behind.
     const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
     if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
       await rm(path, { force: true });

@@ -27,12 +27,12 @@ export function checkNames(tree: hbs.AST.Program, names: Shape): NamesCheck {
     checkProgram(tree, { scopes: [names], present: new Set(), used });
     return { mistake: undefined, used };
   } catch (error) {
-    if (error instanceof Found) return { mistake: error.mistake, used };
+    if (error instanceof MistakeFound) return { mistake: error.mistake, used };
     throw error;
   }
 }
 
-class Found extends Error {
+class MistakeFound extends Error {
   readonly mistake: Mistake;
 
   constructor(node: hbs.AST.Node, why: string) {
@@ -65,7 +65,7 @@ function checkStatement(node: hbs.AST.Statement, walk: Walk): void {
       checkBlock(node as hbs.AST.BlockStatement, walk);
       return;
     default:
-      throw new Found(
+      throw new MistakeFound(
         node,
         'partials and decorators are not supported: write their text directly into this template',
       );
@@ -74,41 +74,41 @@ function checkStatement(node: hbs.AST.Statement, walk: Walk): void {
 
 function checkMustache(node: hbs.AST.MustacheStatement, walk: Walk): void {
   if (node.path.type !== 'PathExpression') {
-    throw new Found(node, 'write a name between the braces, such as {{.Host}}');
+    throw new MistakeFound(node, 'write a name between the braces, such as {{.Host}}');
   }
   const path = node.path as hbs.AST.PathExpression;
   if (node.params.length > 0 || hasHash(node)) {
-    throw new Found(
+    throw new MistakeFound(
       node,
       `${path.original} cannot have arguments: write only a name between the braces, such as {{.Host}}`,
     );
   }
   const { shape, key } = resolve(path, walk);
   if (shape.kind === 'fields')
-    throw new Found(path, `${path.original} is an object: use ${namesIn(shape, path)}`);
-  if (shape.kind === 'list') throw new Found(path, `${path.original} is a list: use #each`);
+    throw new MistakeFound(path, `${path.original} is an object: use ${namesIn(shape, path)}`);
+  if (shape.kind === 'list') throw new MistakeFound(path, `${path.original} is a list: use #each`);
   if (shape.optional === true && !walk.present.has(key)) throw mayBeMissing(path, path.original);
 }
 
 function checkBlock(node: hbs.AST.BlockStatement, walk: Walk): void {
   const helper = node.path.original;
   if (helper !== 'if' && helper !== 'unless' && helper !== 'each') {
-    throw new Found(node, `there is no block ${quote(helper)}: use #if, #unless or #each`);
+    throw new MistakeFound(node, `there is no block ${quote(helper)}: use #if, #unless or #each`);
   }
   const [subject, ...more] = node.params;
   if (subject?.type !== 'PathExpression' || more.length > 0 || hasHash(node)) {
-    throw new Found(node, `#${helper} takes one name, as in {{#${helper} Host}}`);
+    throw new MistakeFound(node, `#${helper} takes one name, as in {{#${helper} Host}}`);
   }
   // `program` and `inverse` may be undefined, although their types say otherwise.
   const program = node.program as hbs.AST.Program | undefined;
   const inverse = node.inverse as hbs.AST.Program | undefined;
   if ((program as { blockParams?: readonly string[] } | undefined)?.blockParams !== undefined) {
-    throw new Found(node, `names in "as |...|" are not supported: use {{this}}`);
+    throw new MistakeFound(node, `names in "as |...|" are not supported: use {{this}}`);
   }
   const path = subject as hbs.AST.PathExpression;
   const { shape, key } = resolve(path, walk);
   if (helper === 'each' && shape.kind !== 'list') {
-    throw new Found(subject, `${path.original} is not a list, but #each needs a list`);
+    throw new MistakeFound(subject, `${path.original} is not a list, but #each needs a list`);
   }
   const checked = { ...walk, present: new Set([...walk.present, key]) };
   const inItems = shape.kind === 'list' && helper === 'each';
@@ -127,17 +127,20 @@ function hasHash(node: { hash?: hbs.AST.Hash | undefined }): boolean {
 
 interface Resolved {
   readonly shape: Shape;
-  /** Identifies the path. Different spellings of the same path have the same key. */
+  /** Identifies the path. Two spellings of one path, such as `Host` and `@root.Host`, have the same key. */
   readonly key: string;
 }
 
 /**
- * Looks up the type of a path, such as `Sync.Name`. Throws a `Found` error if the path is unknown in this scope, or if
- * it reads a field of an optional object outside an #if.
+ * Looks up the type of a path, such as `Sync.Name`. Throws a `MistakeFound` error if the path is unknown in this scope.
+ * Also throws if the path reads a field of an optional object that no enclosing #if has tested.
  */
 function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk): Resolved {
-  const unknown = (): Found =>
-    new Found(path, `there is no name ${quote(path.original)} here; use one of ${known(scopes).join(', ')}`);
+  const unknown = (): MistakeFound =>
+    new MistakeFound(
+      path,
+      `there is no name ${quote(path.original)} here; use one of ${known(scopes).join(', ')}`,
+    );
   const parts = [...path.parts];
   let at = scopes.length - 1 - path.depth;
   if (path.data) {
@@ -162,9 +165,12 @@ function resolve(path: hbs.AST.PathExpression, { scopes, present, used }: Walk):
   return { shape, key };
 }
 
-function mayBeMissing(path: hbs.AST.PathExpression, name: string): Found {
+function mayBeMissing(path: hbs.AST.PathExpression, name: string): MistakeFound {
   const bare = name.replace(/^@root\./, '');
-  return new Found(path, `${bare} may be missing: put this placeholder between {{#if ${bare}}} and {{/if}}`);
+  return new MistakeFound(
+    path,
+    `${bare} may be missing: put this placeholder between {{#if ${bare}}} and {{/if}}`,
+  );
 }
 
 function namesIn(shape: Extract<Shape, { kind: 'fields' }>, { original }: hbs.AST.PathExpression): string {

@@ -40,7 +40,7 @@ export class TemplateFile {
 
   /** @returns an error message if the current version of the file is unusable, otherwise undefined */
   async refresh(signal: AbortSignal): Promise<string | undefined> {
-    // Do not read an unchanged file again. During a switchover, that would make paused clients wait longer.
+    // Do not read an unchanged file again. During a switchover, the extra read would make paused clients wait longer.
     const stamp = stampOf(this.#options.path);
     if (stamp !== undefined && stamp === this.#source.stamp) return undefined;
     try {
@@ -61,8 +61,8 @@ interface Source {
 }
 
 /**
- * @param known the previous result. It is reused if the text has not changed, because compiling would delay a
- *   switchover.
+ * @param known the result of the previous read. If the text is unchanged, its compiled template is reused, because
+ * compiling again would delay a switchover.
  */
 async function readTemplate(
   { path, timeout, option, vet }: TemplateFileOptions,

@@ -101,7 +101,8 @@ export function sampleView(parts: Partial<RouteView> = {}): RouteView {
 }
 
 /**
- * Returns one `sampleView` for every combination of missing values. A template has to work with each of these views.
+ * Returns variants of `sampleView()`: one for every combination of missing values and empty lists. A template has to
+ * work with each of these views.
  */
 export function* sampleViews(): Generator<RouteView> {
   const full = sampleView();

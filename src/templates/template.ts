@@ -28,7 +28,7 @@ export function compileTemplate(source: string, name: string): Template {
   if (mistake !== undefined) throw badTemplate(name, mistake);
   if (used.size === 0) {
     const why =
-      'the template uses neither {{.Host}} nor any other variable, so the result would never change';
+      'the template uses neither {{.Host}} nor any other variable, so the generated file would never change';
     throw badTemplate(name, { line: 1, column: 1, why });
   }
   const render = Handlebars.create().compile<unknown>(tree, {
@@ -69,8 +69,8 @@ function position(text: string, offset: number): { line: number; column: number 
 }
 
 /**
- * Finds the line and column of a Handlebars error. An error about mismatched blocks, such as `{{#if x}}...{{/each}}`,
- * contains its position. After a syntax error, only the lexer knows the position.
+ * Finds the line and column of a Handlebars error. For mismatched blocks, such as `{{#if x}}...{{/each}}`, the error
+ * object contains the position. For a syntax error, the position must be read from the lexer.
  */
 function parseErrorPosition(error: unknown): { line: number; column: number } {
   const own = error as { lineNumber?: number; column?: number };

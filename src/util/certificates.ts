@@ -10,7 +10,7 @@ import { Latest } from './latest.js';
 import { LogOnce } from './log-once.js';
 import type { Service } from './service-group.js';
 
-/** In PEM format: the trusted CA, and pgcm's own certificate with its key. */
+/** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
 export interface Pem {
   readonly ca?: Buffer | undefined;
   readonly cert?: Buffer | undefined;
@@ -21,7 +21,7 @@ export interface Pem {
 export type PemPaths = Readonly<Record<keyof Pem, string>>;
 
 /** The time between two checks for new certificates. */
-const INTERVAL: Milliseconds = 10_000;
+const RELOAD_INTERVAL: Milliseconds = 10_000;
 
 const READ_TIMEOUT: Milliseconds = 10_000;
 
@@ -54,7 +54,7 @@ export class Certificates implements Pem, Service {
     options: string,
     paths: PemPaths,
     log: Log,
-    interval: Milliseconds = INTERVAL,
+    interval: Milliseconds = RELOAD_INTERVAL,
   ): Promise<Certificates> {
     try {
       const pem = await readPem(paths, new AbortController().signal);
@@ -108,7 +108,7 @@ async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
   const pem = { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) };
   // Throws if the certificate or the key is invalid, or if they do not match.
   createSecureContext(pem);
-  // createSecureContext accepts an invalid CA file, so validate it here: X509Certificate throws if it is invalid.
+  // createSecureContext does not validate the CA file. X509Certificate does: it throws if the file is invalid.
   if (ca !== undefined) new X509Certificate(ca);
   return pem;
 }

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 
 /**
  * Limits the number of open connections of a server. If there are too many, closes the connection that has been idle
- * longest. So clients that connect without sending a request cannot block other clients.
+ * longest. This way, clients that connect but send no request cannot use up all connections.
  */
 export class ConnectionLimit {
   readonly #most: number;

@@ -58,7 +58,8 @@ export async function runWithDeadline<T>(
 /**
  * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. Unlike
  * runWithDeadline(), this function always waits for `work` to finish. So `work` must stop when its signal is aborted,
- * and must report a timeout itself. `late()` returns true once the deadline has passed.
+ * and must report a timeout itself. `work` also receives a function `late`, which returns true once the deadline has
+ * passed.
  */
 export async function runUntil<T>(
   what: string,
@@ -76,8 +77,9 @@ export async function runUntil<T>(
 }
 
 /**
- * Runs `work` with a signal that is aborted when one of the two given signals is aborted. Use this for signals that
- * live as long as a daemon, because AbortSignal.any would leak memory in Node 20.
+ * Runs `work` with a signal that is aborted when one of the two given signals is aborted. Use this function instead of
+ * AbortSignal.any if a signal lives as long as the daemon. In Node 20, AbortSignal.any leaks memory with long-lived
+ * signals.
  */
 export async function withEither<T>(
   one: AbortSignal,

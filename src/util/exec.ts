@@ -45,7 +45,8 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
     const child = spawn(file, args, { stdio: [stdin, 'pipe', 'pipe'], detached: true });
     // Ignore write errors: the program may exit before it has read all its input.
     child.stdin?.on('error', () => undefined).end(options.input);
-    // If this process has run out of file descriptors, the pipes are undefined. Node's types do not show this.
+    // If this process has run out of file descriptors, the pipes are undefined. Node's type declarations omit this
+    // case.
     const pipes: Partial<Record<'stdout' | 'stderr', Readable | null>> = child;
     let ended: PgcmError | undefined;
     const settle = (finish: () => void): void => {
@@ -60,8 +61,8 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       if (ended !== undefined) return;
       ended = error;
       if (child.pid !== undefined) killGroup(child.pid);
-      // A child process in another process group survives the kill, and so does a program stuck in disk I/O.
-      // Close the pipes and give up after KILL_GRACE, so that such a process cannot block the caller.
+      // Two kinds of process survive the kill: a child in another process group, and a program stuck in disk I/O. They
+      // must not block the caller. So close the pipes now, and stop waiting after KILL_GRACE.
       pipes.stdout?.destroy();
       pipes.stderr?.destroy();
       setTimeout(() => {

@@ -1,6 +1,6 @@
 /**
- * Removes timestamps and notes from an error message of grpc-js. A recurring error then has the same text on every
- * retry, so the duplicates can be left out of the log.
+ * Removes timestamps and the "Resolution note" from a grpc-js error message. A recurring error then has the same text
+ * on every retry, so the duplicates can be left out of the log.
  */
 export function tidyGrpcError(details: string): string {
   return details

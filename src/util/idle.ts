@@ -3,7 +3,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from './clock.js';
 
 /** The process counts as busy if one iteration of the event loop takes at least this long. */
-const BUSY: Milliseconds = 5;
+const BUSY_THRESHOLD: Milliseconds = 5;
 
 /** Waits up to `ms` milliseconds for this process to become idle. Call this before work that is not urgent. */
 export async function untilIdle(ms: Milliseconds): Promise<void> {
@@ -11,6 +11,6 @@ export async function untilIdle(ms: Milliseconds): Promise<void> {
   for (let turn = monotonic(), now = turn; now < end; turn = now) {
     await nextTurn();
     now = monotonic();
-    if (now - turn < BUSY) return;
+    if (now - turn < BUSY_THRESHOLD) return;
   }
 }

@@ -9,7 +9,7 @@ export const interruptStatus = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as con
 
 export type InterruptSignal = keyof typeof interruptStatus;
 
-/** After one of these Unix signals, pgcm aborts its work with this error as the reason. */
+/** The abort reason that pgcm uses when it receives SIGHUP, SIGINT or SIGTERM. */
 export class Interrupted extends PgcmError {
   readonly signalName: InterruptSignal;
   readonly exitStatus: number;
@@ -29,8 +29,8 @@ export interface SignalSource {
 }
 
 /**
- * Creates the AbortSignal for the whole program. The first SIGHUP, SIGINT or SIGTERM triggers it, so that pgcm can
- * clean up. On a second Unix signal, the process exits immediately.
+ * Creates the AbortSignal for the whole program. The first SIGHUP, SIGINT or SIGTERM aborts this AbortSignal, so that
+ * pgcm can clean up. On a second Unix signal, the process exits immediately.
  */
 export function abortOnSignals(source: SignalSource): AbortSignal {
   const interrupt = new AbortController();

@@ -43,7 +43,7 @@ export function anyChanged(
   signal: AbortSignal,
   ms?: number,
 ): Promise<'changed' | 'timed-out' | 'aborted'> {
-  // `done` removes all listeners. Otherwise they would pile up in a long-running daemon.
+  // The function `done` below removes all listeners. Otherwise they would pile up in a long-running daemon.
   if (signal.aborted) return Promise.resolve('aborted');
   return new Promise((resolve) => {
     const done = (how: 'changed' | 'timed-out' | 'aborted'): void => {

@@ -4,8 +4,8 @@ import type { Milliseconds } from '../domain/time.js';
 const SLICES = 4;
 
 /**
- * Like `setTimeout`, but meant for timeouts on answers from other hosts. An answer can arrive while this process is
- * frozen. When the process resumes, a normal timer could fire before the answer is read. `patientTimer` fires only
+ * A replacement for `setTimeout` when waiting for an answer from another host. An answer can arrive while this process
+ * is frozen. When the process resumes, a normal timer could fire before the answer is read. `patientTimer` fires only
  * after the process has read its sockets several times.
  *
  * @returns a function that cancels the timer

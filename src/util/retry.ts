@@ -27,7 +27,7 @@ export async function retryForever<T>(
     try {
       return { value: await work(signal) };
     } catch (error) {
-      // The signal may have been aborted while `work` was running.
+      // TypeScript assumes that `aborted` is still false, but the signal may have been aborted while `work` ran.
       if ((signal as { aborted: boolean }).aborted) return undefined;
       const delay = backoffDelay(attempt, backoff);
       onError(error, delay, attempt);

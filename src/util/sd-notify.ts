@@ -19,8 +19,8 @@ export interface NotifyOptions {
 
 /**
  * Creates a background task that tells systemd when the daemon is ready, and then sends regular watchdog messages.
- * Node.js cannot write to systemd's notification socket, so the task runs systemd-notify. The unit needs
- * NotifyAccess=all for that.
+ * Node.js cannot write to systemd's notification socket, so the task runs systemd-notify. systemd accepts messages from
+ * this child process only if the unit has NotifyAccess=all.
  *
  * @returns undefined if NOTIFY_SOCKET is not set, which means that systemd expects no notifications
  */
@@ -61,7 +61,7 @@ export function sdNotify(
   };
 }
 
-/** Returns a third of the watchdog timeout, so that a lost message does not cause a restart. */
+/** The time between watchdog messages. It is a third of the timeout, so that one lost message causes no restart. */
 function watchdogInterval(usec: string | undefined): Milliseconds | undefined {
   const parsed = Number(usec);
   return usec !== undefined && parsed > 0 ? parsed / 1_000 / 3 : undefined;

@@ -14,7 +14,7 @@ interface Round {
 export class SharedQuestions {
   /** For each question, the run that has not begun yet. */
   readonly #next = new Map<string, Round>();
-  /** For each question, a promise that is settled when the last run has ended. */
+  /** For each question, a promise that resolves when the most recently scheduled run has ended. */
   readonly #last = new Map<string, Promise<unknown>>();
 
   /**
@@ -31,7 +31,7 @@ export class SharedQuestions {
       round.waiting -= 1;
       if (round.waiting === 0) {
         round.over.abort();
-        // Later callers need a new run.
+        // This run is now aborted, so later callers must not join it.
         if (this.#next.get(what) === round) this.#next.delete(what);
       }
     }

@@ -3,8 +3,9 @@ import { setFlagsFromString } from 'node:v8';
 const DEFAULT_GROWTH = 2;
 
 /**
- * Loads modules without letting the young generation of V8's heap grow. V8 grows it when many objects survive garbage
- * collection, which happens while modules load. Left alone, the young generation would reach 32 MB and never shrink.
+ * Loads modules without letting the young generation of V8's heap grow. V8 enlarges the young generation when many
+ * objects survive garbage collection, as they do while modules load. Without this function, the young generation would
+ * reach 32 MB and never shrink.
  *
  * @param span With `for-good`, the young generation also stays small after the modules are loaded. This costs a
  * fraction of a millisecond for each megabyte that the process allocates.

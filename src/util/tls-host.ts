@@ -5,12 +5,15 @@ import { checkServerIdentity, type PeerCertificate } from 'node:tls';
  * A placeholder TLS server name (SNI), used when the host is given as an IP address. Without it, gRPC would send the IP
  * address as the server name. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the name.
  */
-const NO_NAME = 'address.invalid';
+const PLACEHOLDER_SERVER_NAME = 'address.invalid';
 
 export interface TlsHost {
   /** The options for the gRPC channel. */
   readonly channel: Readonly<Record<string, string>>;
-  /** Checks the certificate against the host passed to `tlsHost`. Ignores the TLS server name, which may be NO_NAME. */
+  /**
+   * Checks the certificate against the host passed to `tlsHost`. Ignores the TLS server name, which may be a
+   * placeholder.
+   */
   readonly verify: { checkServerIdentity(name: string, peer: PeerCertificate): Error | undefined };
   /** When the certificate of the host expires. Undefined until the first connection. */
   readonly expires: () => Date | undefined;
@@ -20,7 +23,7 @@ export interface TlsHost {
 export function tlsHost(host: string): TlsHost {
   let expires: Date | undefined;
   return {
-    channel: isIP(host) === 0 ? {} : { 'grpc.ssl_target_name_override': NO_NAME },
+    channel: isIP(host) === 0 ? {} : { 'grpc.ssl_target_name_override': PLACEHOLDER_SERVER_NAME },
     verify: {
       checkServerIdentity: (_name, peer) => {
         expires = new Date(peer.valid_to);

@@ -3,7 +3,8 @@ import { monotonic } from './clock.js';
 import { formatDuration } from './durations.js';
 
 /**
- * A margin for very busy machines: a loop counts as stuck only if an iteration overruns its timeouts by more than this.
+ * A margin for very busy machines. Callers add it to the longest expected iteration to get the `limit` for
+ * `Vitals.watch`.
  */
 export const STUCK_AFTER: Milliseconds = 30_000;
 
@@ -14,9 +15,9 @@ interface Loop {
 }
 
 /**
- * Checks that the loops of a daemon still work. Each loop reports every iteration, even a failed one. If a loop has
- * reported nothing for longer than an iteration can take, it is stuck. Then /healthz answers 503. The daemon also stops
- * pinging the systemd watchdog, so systemd restarts it.
+ * Checks that the loops of a daemon still work. Each loop reports every iteration, even a failed one. A loop counts as
+ * stuck if its last report is older than its `limit`. Then /healthz answers 503. The daemon also stops pinging the
+ * systemd watchdog, so systemd restarts it.
  */
 export class Vitals {
   readonly #loops: Loop[] = [];

@@ -1,6 +1,6 @@
 import { Latest } from './latest.js';
 
-/** Wakes one waiting task. If the task is busy at that moment, its next wait ends immediately. */
+/** Wakes one waiting task. If the task is busy when the wake-up comes, its next wait ends immediately. */
 export class WakeUp {
   readonly #calls = new Latest(0);
   #seen = 0;

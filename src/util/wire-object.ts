@@ -29,8 +29,8 @@ export function object<S extends z.ZodRawShape>(
 type Sparse<T, K extends keyof T> = Omit<T, K> & { readonly [N in K]?: T[N] };
 
 /**
- * When decoding, omits each field listed in `names` if its value is undefined. Use this for fields that few clusters
- * need.
+ * When decoding, omits each field listed in `names` if its value is undefined. Use this for rarely used fields, so that
+ * they are optional in the TypeScript type.
  */
 export function sparse<T extends object, Json, K extends keyof T>(
   type: z.ZodType<T, Json>,

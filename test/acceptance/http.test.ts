@@ -173,7 +173,7 @@ describe('health checks and metrics on a real cluster', () => {
         );
         return (
           strict.status === 503 &&
-          /\d+ bytes behind, more than 100kB/.test(strict.body) &&
+          /\d+ bytes behind \(the limit is 100kB\)/.test(strict.body) &&
           others.every(({ status }) => status === 200)
         );
       };

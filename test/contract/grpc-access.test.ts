@@ -50,7 +50,7 @@ describe('access to the failover API', () => {
       const calls = node.calls.length;
       const without = client(served, {});
       const wrong = client(served, { token: `${token}r` });
-      const needed = `this call needs a token: copy the file named by api-token-file from ${hostname()} to 127.0.0.1`;
+      const needed = `this call needs a token: copy the token file \\(option api-token-file\\) from ${hostname()} to 127.0.0.1`;
       const differs = `127.0.0.1 and ${hostname()} need the same token`;
       for (const [api, text] of [
         [without, needed],
@@ -112,7 +112,7 @@ describe('access to the failover API', () => {
           api.pause(order, mandate, never),
           refused(
             'forbidden',
-            new RegExp(`"${name}", which is neither in api-operators nor in api-readers of ${hostname()}`),
+            new RegExp(`"${name}"\\. On ${hostname()}, neither api-operators nor api-readers lists`),
           ),
         );
         await assert.rejects(api.inspect(2_000, never), refused('forbidden', /api-readers/));

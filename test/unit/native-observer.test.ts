@@ -286,7 +286,9 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.role = { ...standby, receives: false };
       host.comparison = { kind: 'unknown', why: 'the password is wrong' };
       assert.equal(await host.decides(), 'standby');
-      await eventually(async () => /It does not stream from pg01: the password/.test(await host.advice()));
+      await eventually(async () =>
+        /This standby does not stream from pg01: the password/.test(await host.advice()),
+      );
       host.comparison = { kind: 'differs', why: 'other WAL' };
       await eventually(async () => (await host.decides()) === 'differs');
       assert.equal(host.observer.stream.difference, 'other WAL');

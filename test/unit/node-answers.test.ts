@@ -131,7 +131,7 @@ describe('the health checks for a load balancer', () => {
   it('/replica succeeds on a standby if it receives WAL and its lag is within the limit', () => {
     known.become('pg03', 2 * MEGABYTE);
     isYes(known.answers().replica(2 * MEGABYTE), /2097152 bytes behind/);
-    isNo(known.answers().replica(MEGABYTE), /2097152 bytes behind, more than 1MB/);
+    isNo(known.answers().replica(MEGABYTE), /2097152 bytes behind \(the limit is 1MB\)/);
     isYes(known.answers().readOnly(2 * MEGABYTE), /a standby/);
     isNo(known.answers().primary(), /in recovery/);
     isNo(known.answers().readOnly(MEGABYTE), /^not the primary \(.*not a usable replica \(/);
@@ -152,7 +152,7 @@ describe('the health checks for a load balancer', () => {
     known.become('pg02');
     isYes(known.answers().sync(MEGABYTE), /the synchronous standby/);
     known.become('pg02', 2 * MEGABYTE);
-    isNo(known.answers().sync(MEGABYTE), /more than 1MB/);
+    isNo(known.answers().sync(MEGABYTE), /the limit is 1MB/);
     known.become('pg03');
     isNo(known.answers().sync(MEGABYTE), /the cluster manager reports the state potential/);
     known.become('pg04');

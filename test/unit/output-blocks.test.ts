@@ -70,7 +70,10 @@ timeout = "3s"
     assert.match(await wrong('mode = "0999"'), /mode: "0999" is not three octal digits/);
     assert.match(await wrong('owner = "a b"'), /owner: "a b" is not USER or USER:GROUP/);
     assert.match(await wrong('check = "haproxy -c -f {file}"'), /check: write an array/);
-    assert.match(await wrong('check = ["haproxy", "-c"]'), /check: \{file\} is missing, so/);
+    assert.match(
+      await wrong('check = ["haproxy", "-c"]'),
+      /check: the command does not contain \{file\}, so/,
+    );
     assert.match(await wrong('check = ["", "{file}"]'), /check: the name of the program is empty/);
     assert.match(await wrong('reload = ["x", 1]'), /reload: expected text/);
     assert.match(

@@ -72,7 +72,7 @@ describe('the standbys', () => {
       assert.deepEqual(standbys.candidates(look(one, sender('pg03')), 0), ['pg03']);
     }
     assert.equal(refused.length, 1);
-    assert.match(refused[0] ?? '', /^pg02: it has WAL of an older timeline that this primary never had/);
+    assert.match(refused[0] ?? '', /^pg02: it has WAL that this primary never had, from an older timeline/);
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], look(diverged, sender('pg03')), 0)], ['pg03']);
   });
 

@@ -85,7 +85,7 @@ describe('a switchover in a cluster with proxies', () => {
     });
     const outcome = await run(cluster);
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /do not wait any more: app01/);
+    assert.match(outcome.message, /are no longer paused: app01/);
     assert.ok(!order(cluster).includes('migrate'));
   });
 
@@ -96,7 +96,7 @@ describe('a switchover in a cluster with proxies', () => {
       cluster.proxies.remove('app01');
     });
     const outcome = await run(cluster);
-    assert.match(outcome.message, /do not wait any more: app01.*the primary was not moved/);
+    assert.match(outcome.message, /are no longer paused: app01.*the primary was not moved/);
     assert.ok(!order(cluster).includes('migrate'));
   });
 

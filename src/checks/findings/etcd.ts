@@ -54,7 +54,7 @@ export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[]
   // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor), which uses a longer
   // lease.
   const lease = found.holder === undefined ? '60s' : '10s';
-  const wayOut = `wait until that failover ends; if it has died, its lock expires after ${lease}; to remove the lock now, run: pgcm cleanup`;
+  const wayOut = `wait until that failover ends. If it has died, its lock expires after ${lease}; to remove a dead failover's lock sooner, run: pgcm cleanup`;
   return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
 }
 
@@ -79,7 +79,7 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
   const unread =
     problems.length === 0
       ? ''
-      : `; reports that pgcm could not read: ${problems.length}, for example ${problems[0] ?? ''}`;
+      : `; number of history entries that pgcm could not read: ${problems.length}, for example ${problems[0] ?? ''}`;
   const text = `the history does not show yet how long clients wait during a failover; ${limit}${unread}`;
   return [notice('no-history', '', text, '')];
 }
@@ -88,7 +88,7 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
  * How many recent switchovers pgcm uses to calculate the expected pause. Older switchovers are ignored, because a
  * cluster changes over the years.
  */
-const LAST = 10;
+const SWITCHOVERS_IN_ESTIMATE = 10;
 
 /**
  * Estimates how long clients will be paused, based on the most recent switchovers. Returns undefined if there is no
@@ -97,8 +97,8 @@ const LAST = 10;
  */
 export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPause | undefined {
   const sorted = reports
-    .filter(showsPause)
-    .slice(0, LAST)
+    .filter(hasTypicalPause)
+    .slice(0, SWITCHOVERS_IN_ESTIMATE)
     .map(({ pause }) => pause)
     .sort((a, b) => a - b);
   const longest = sorted.at(-1);
@@ -111,7 +111,7 @@ export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPau
  * Whether this switchover paused the clients and released them on the new primary, with no error up to that point. The
  * pause of a failed switchover is not typical, so it does not count for the estimate.
  */
-function showsPause({ pause, steps }: SwitchoverReport): boolean {
+function hasTypicalPause({ pause, steps }: SwitchoverReport): boolean {
   const released = steps.findIndex(({ name }) => name === reportedSteps.release);
   return pause > 0 && released >= 0 && steps.slice(0, released + 1).every(({ error }) => error === '');
 }

@@ -21,8 +21,8 @@ export const overridable = maker('overridable');
 export const notice = maker('notice');
 
 /**
- * Formats the finding as a single line. The text can quote a database client's SQL statement or other input, so keeping
- * line breaks would let that client forge lines in pgcm's output.
+ * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. With
+ * line breaks in that input, the client could forge lines in pgcm's output.
  */
 export function describeFinding({ subject, text, wayOut }: Finding): string {
   const what = subject === '' ? text : `${subject}: ${text}`;

@@ -85,7 +85,7 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
 /**
  * A switchover asks the cluster manager to move the primary, and removes this request when it finishes. This function
  * reports leftover requests, which would influence the choice of the next primary.
- * @param isLeftover whether the switchover with this id should have removed its request
+ * @param isLeftover returns true if the switchover with the given id is no longer running
  */
 export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const wayOut =

@@ -5,7 +5,7 @@ import { forbids, notice, overridable } from './finding.js';
 /** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap((node) => {
-    if (isUnneeded(node, facts)) return standbyDown(node, facts);
+    if (isDispensableStandby(node, facts)) return standbyDown(node, facts);
     const found = [...health(node), ...inspection(node), ...manager(node)];
     return node.isSpare === true
       ? found.map((finding) => ({ ...finding, weight: 'notice' as const }))
@@ -14,11 +14,11 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can go ahead although this node is unhealthy. This is true for a standby that `pgcm supervise`
- * monitors from another host, if PostgreSQL is the only component that fails the health check. It is safe because pgcm
- * pauses no clients on such a node, and never chooses such a standby as the new primary.
+ * Whether a switchover can go ahead although this node is unhealthy. The node must be a standby that `pgcm supervise`
+ * monitors from another host. Also, PostgreSQL must be its only unhealthy component. The switchover does not need this
+ * node: pgcm pauses no clients there, and never promotes an unhealthy standby.
  */
-function isUnneeded({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
+function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
   if (api.isShared !== true || primariesOf(facts).includes(name)) return false;
   const [ill, another] = valueOf(found)?.parts.filter(({ healthy }) => !healthy) ?? [];
   return ill?.part === 'postgres' && another === undefined;
@@ -43,9 +43,10 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // The finding `unreachable` means that a retry may help. A restart of `pgcm supervise` takes a second at most.
+    // `pgcm supervise` may just be restarting, which takes a second at most. In that case, report `unreachable`: this
+    // kind of finding makes a switchover repeat its checks for a short time.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
-    const wayOut = `check that pgcm supervise runs on this host, and that ${node.api.endpoint} in failover-api-endpoints is correct`;
+    const wayOut = `check that pgcm supervise runs on this host, and that the entry ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
   }
   const { healthy, parts } = node.health.value;
@@ -73,16 +74,16 @@ function health(node: NodeFacts): readonly Finding[] {
     if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message));
     if (part !== 'pgbouncer')
       return forbids('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
-    // Only the clients of this PgBouncer are affected.
+    // --force can override a failed PgBouncer, because only the clients of that PgBouncer are affected.
     return overridable('bouncer-silent', subject, text, 'start PgBouncer on this node');
   });
 }
 
 function wayOutOfPostgres(message: string): string {
   return /ENOENT|ECONNREFUSED/.test(message)
-    ? 'PostgreSQL is not running on this node: start it through the cluster manager; if the file PGSQL.lock prevents the ' +
-        'start, do not just delete it: docs/troubleshooting.md shows how to bring this node back'
-    : 'solve the problem that PostgreSQL reports; docs/manual.md describes the role that supervise needs (postgres-user)';
+    ? 'PostgreSQL is not running on this node: start it through the cluster manager. If the file PGSQL.lock prevents the ' +
+        'start, do not just delete the file. See docs/troubleshooting.md for how to bring this node back'
+    : 'solve the problem that PostgreSQL reports. docs/manual.md describes how to set up the database role for supervise (option postgres-user)';
 }
 
 function inspection(node: NodeFacts): readonly Finding[] {

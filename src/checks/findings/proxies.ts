@@ -99,7 +99,7 @@ function settings(
   }
   if (queryWaitTimeout > 0 && (expiry === 'never' || queryWaitTimeout < expiry)) {
     const longest = expiry === 'never' ? 'no limit' : formatDuration(expiry);
-    const text = `PgBouncer ${name} disconnects clients that wait longer than its query_wait_timeout (${formatDuration(queryWaitTimeout)}), which is shorter than pause-expiry (${longest})`;
+    const text = `PgBouncer ${name} disconnects clients that wait longer than its query_wait_timeout (${formatDuration(queryWaitTimeout)}), but a pause can last as long as pause-expiry (${longest})`;
     const wayOut = 'raise query_wait_timeout, or lower pause-expiry';
     findings.push(overridable('query-wait-timeout', subject, text, wayOut));
   }
@@ -107,16 +107,16 @@ function settings(
 }
 
 /**
- * Reports proxies whose registration in etcd has disappeared, usually because they are down. If such a proxy is on an
- * application host, a switchover cannot pause its clients. If it is on a Postgres node, `pgcm supervise` pauses the
- * clients instead, but nothing sends them to the new primary.
+ * Reports proxies whose registration in etcd has disappeared, usually because they are down. On an application host, a
+ * switchover cannot pause the clients without the proxy. On a Postgres node, `pgcm supervise` pauses the clients
+ * instead. But without the proxy, nothing sends them to the new primary.
  */
 export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
   return vanishedProxies(facts).map(({ id, host, since }) => {
     const what = `this proxy on ${host || 'an unknown host'} is not registered now; it last registered at ${since || 'an unknown time'}`;
     if (host === '' || !alone.has(shortName(host))) {
-      const text = `${what}; a switchover would not pause the clients of its PgBouncer`;
+      const text = `${what}; a switchover would not pause the clients of this proxy's PgBouncer`;
       return notice(
         'vanished-proxy',
         id,
@@ -124,8 +124,8 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
         `start this proxy; if it was removed for good, run: pgcm cleanup --forget-proxy ${id}`,
       );
     }
-    const text = `${what}; in a switchover, the clients of its PgBouncer would wait for the whole pause-expiry, because nothing would send them to the new primary`;
-    const wayOut = `start this proxy; if another program configures its PgBouncer now, run: pgcm cleanup --forget-proxy ${id}`;
+    const text = `${what}; in a switchover, the clients of this proxy's PgBouncer would wait for the whole pause-expiry, because nothing would send them to the new primary`;
+    const wayOut = `start this proxy; if another program has replaced the proxy and configures this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
     return overridable('vanished-proxy', id, text, wayOut);
   });
 }

@@ -20,7 +20,10 @@ interface Candidate {
   readonly problems: Problems;
 }
 
-/** Checks that a standby can take over without the loss of an acknowledged commit. */
+/**
+ * Checks that at least one standby can take over without losing an acknowledged commit. If `options.to` names a
+ * standby, checks that standby.
+ */
 export function standbyFindings(facts: Facts, options: TargetOptions): readonly Finding[] {
   const primary = primaryNode(facts);
   const inspection = primary && valueOf(primary.inspection);
@@ -88,16 +91,25 @@ function candidatesOf(facts: Facts, maxLag: number): readonly Candidate[] {
   return members
     .map((member) => {
       const barred = member.barred === undefined ? [] : [{ kind: 'not-a-candidate', text: member.barred }];
-      const inManager = asMember(member, mustBeSync).map((text) => ({ kind: 'no-sync-standby', text }));
-      const itself = asNode(member.name, postgres, facts).map((text) => ({ kind: 'no-sync-standby', text }));
-      const atPrimary = asStandby(member.name, postgres, facts, { maxLag, mustBeSync });
+      const inManager = managerProblems(member, mustBeSync).map((text) => ({
+        kind: 'no-sync-standby',
+        text,
+      }));
+      const itself = ownProblems(member.name, postgres, facts).map((text) => ({
+        kind: 'no-sync-standby',
+        text,
+      }));
+      const atPrimary = problemsAtPrimary(member.name, postgres, facts, { maxLag, mustBeSync });
       return { name: member.name, problems: [...barred, ...inManager, ...atPrimary, ...itself] };
     })
     .sort((a, b) => a.problems.length - b.problems.length);
 }
 
 /** The problems that the cluster manager reports about this member. */
-function asMember({ online, unclean, role, syncState }: Member, mustBeSync: boolean): readonly string[] {
+function managerProblems(
+  { online, unclean, role, syncState }: Member,
+  mustBeSync: boolean,
+): readonly string[] {
   if (!online) return ['this member is offline'];
   if (unclean) return ['the cluster manager reports this member as unclean'];
   if (role !== 'standby') return [`the role of this member is ${role}, not standby`];
@@ -108,7 +120,7 @@ function asMember({ online, unclean, role, syncState }: Member, mustBeSync: bool
  * The problems that the primary's PostgreSQL reports about this standby. Only the primary knows whether the standby has
  * every acknowledged commit.
  */
-function asStandby(
+function problemsAtPrimary(
   name: string,
   primary: PostgresInspection | undefined,
   facts: Facts,
@@ -121,16 +133,16 @@ function asStandby(
   const sender = named.find(
     (s) => address === undefined || s.address === undefined || isSameHost(s.address, address),
   );
-  if (sender !== undefined) return asSender(sender, needs);
+  if (sender !== undefined) return senderProblems(sender, needs);
   const [other] = named;
   const text =
     other === undefined
       ? 'this standby is not connected to the primary'
-      : `the standby with this name connects from ${other.address ?? 'another address'}, not from ${address ?? ''}`;
+      : `a standby with this member's name connects from ${other.address ?? 'another address'}, not from this member's address ${address ?? ''}`;
   return [{ kind: 'no-sync-standby', text }];
 }
 
-function asSender(
+function senderProblems(
   { state, syncState, lag, stale }: WalSender,
   { maxLag, mustBeSync }: { readonly maxLag: number; readonly mustBeSync: boolean },
 ): Problems {
@@ -156,7 +168,7 @@ function asSender(
 }
 
 /** The problems that the standby's own PostgreSQL reports. */
-function asNode(name: string, primary: PostgresInspection | undefined, facts: Facts): readonly string[] {
+function ownProblems(name: string, primary: PostgresInspection | undefined, facts: Facts): readonly string[] {
   const node = facts.nodes.find((one) => one.name === name);
   if (node === undefined) return [`pgcm cannot ask this member whether it is a standby: ${whyNoApi(facts)}`];
   const own = valueOf(node.inspection)?.postgres;
@@ -171,8 +183,8 @@ function asNode(name: string, primary: PostgresInspection | undefined, facts: Fa
 }
 
 /**
- * Returns a finding for each stale walsender, such as one whose standby no longer answers. The old primary waits for
- * every walsender when it shuts down, so a stale one delays the shutdown by up to a minute.
+ * Returns a finding for each stale walsender, such as one whose standby no longer answers. During its shutdown, the old
+ * primary waits for every walsender. So a stale walsender delays the shutdown by up to a minute.
  */
 function staleSenders({ senders }: PostgresInspection): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {

@@ -19,7 +19,7 @@ export interface BlockerOptions {
  * A session that is `idle in transaction` is reported once its transaction is this old, because the client might leave
  * the transaction open for much longer.
  */
-const IDLE: Milliseconds = 1_000;
+const MAX_IDLE_AGE: Milliseconds = 1_000;
 
 /** Reports long transactions on the primary. PgBouncer's PAUSE would have to wait until they end. */
 export function blockerFindings(facts: Facts, options: BlockerOptions): readonly Finding[] {
@@ -37,7 +37,7 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
  * cannot log in to PostgreSQL, and so cannot run CHECKPOINT before the pause. Clients then wait while the shutdown
  * checkpoint writes all dirty pages. pgcm estimates the size of that checkpoint from the amount of WAL that the primary
  * writes in five minutes. Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most
- * clients tolerate such a wait.
+ * clients tolerate a wait of that length.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 
@@ -51,11 +51,11 @@ function withoutRole(
       ? ''
       : `, up to ${formatSize(Math.ceil(writtenLately / MEGABYTE) * MEGABYTE)}`;
   const text =
-    `pgcm cannot query PostgreSQL on this member (${why}). So it does not see open transactions, and cannot run ` +
+    `pgcm cannot query PostgreSQL on this member (${why}). So pgcm does not see open transactions, and cannot run ` +
     'CHECKPOINT before the pause. In a switchover, clients wait until the old primary has written its ' +
     `changed pages${size}`;
   const wayOut =
-    'create the role that docs/manual.md describes, and set postgres-password-file for supervise';
+    'create a PostgreSQL role for pgcm as described in docs/manual.md, and set postgres-password-file for supervise';
   const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? overridable : notice;
   return [weigh('no-role', node, text, wayOut)];
 }
@@ -73,10 +73,10 @@ export function blockersAmong(
     if (terminateBlockers !== undefined && age >= terminateBlockers) {
       return [notice('blocker', node, `${what}: pgcm will end this transaction before the pause`, '')];
     }
-    const idle = state.startsWith('idle in transaction') && age >= Math.min(IDLE, pauseTimeout);
+    const idle = state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, pauseTimeout);
     if (!idle && age < pauseTimeout) return [];
     const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(pauseTimeout)})`;
-    const wayOut = `wait until the transaction ends, end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
+    const wayOut = `wait until the transaction ends, or end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
     return [overridable('blocker', node, text, wayOut)];
   });
 }

@@ -14,7 +14,7 @@ export function statusText(status: ClusterStatus): string {
       status.doing.map(({ member, text }) => `${member}  ${text}`),
     ),
     proxiesText(status),
-    lastText(status.history),
+    lastFailoversText(status.history),
     section('Wrong', status.wrong),
     section('Not known', status.unknown),
     section('Note', status.notes),
@@ -89,7 +89,7 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
   const rows = proxies.map((proxy) => [
     proxy.id,
     proxy.host,
-    proxy.route === undefined ? 'none' : `${proxy.route.address}${currency(proxy, route)}`,
+    proxy.route === undefined ? 'none' : `${proxy.route.address}${routeFreshness(proxy, route)}`,
     proxy.hold.kind === 'none' ? proxy.pause.kind : heldText[proxy.hold.kind],
     String(proxy.clientsWaiting),
     `${proxy.bouncers.filter(({ error }) => error === '').length} of ${proxy.bouncers.length}`,
@@ -104,12 +104,12 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
  */
 const heldText = { held: 'held: no primary', over: 'errors: no primary' } as const;
 
-function currency(proxy: ProxyState, route: ClusterStatus['route']): string {
+function routeFreshness(proxy: ProxyState, route: ClusterStatus['route']): string {
   if (proxy.route === undefined || route === undefined) return '';
   return proxy.route.revision >= route.revision ? ' (current)' : ' (old)';
 }
 
-function lastText(reports: readonly SwitchoverReport[] | undefined): readonly string[] {
+function lastFailoversText(reports: readonly SwitchoverReport[] | undefined): readonly string[] {
   if (reports === undefined) return ['Last failovers  not known'];
   if (reports.length === 0) return ['Last failovers  none'];
   const lines = columns(

@@ -38,15 +38,15 @@ export interface ControlLoopOptions {
 const INTERVAL: Milliseconds = 250;
 
 /** How long the loop sleeps if this member and the primary are healthy. */
-const CALM_INTERVAL: Milliseconds = 500;
+const HEALTHY_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
-/** How long a promotion runs before the status "this member is being promoted" is reported in etcd. */
+/** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
 /** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
-const SIGN_OF_LIFE: Milliseconds = 1_000;
+const WATCHDOG_INTERVAL: Milliseconds = 1_000;
 
 /**
  * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
@@ -62,12 +62,15 @@ export class ControlLoop implements Service {
   /** Why the last iteration failed. */
   #problem: string | undefined;
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
-  #isCalm = false;
+  #isHealthy = false;
   #local: LocalView = {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
   };
   #failures = 0;
-  /** The switchover or failover for which this member postpones its actions, and since when. See `#comesLater()`. */
+  /**
+   * Set while a switchover or failover postpones this member's actions. `reason` identifies the switchover or failover,
+   * and `since` is when the delay began. See `#shouldPostpone()`.
+   */
   #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
 
   constructor(options: ControlLoopOptions) {
@@ -96,13 +99,13 @@ export class ControlLoop implements Service {
         continue;
       }
       try {
-        const action = await this.#turn(signal);
+        const action = await this.#runIteration(signal);
         if (this.#problems.settle('turn')) this.#failures = 0;
         this.#problem = undefined;
         if (action === 'wait') {
           if (this.#options.observer.acceptsQueries) this.#slots.keep();
           if (this.#local.state === 'standby') this.#prepareForPromotion();
-          await this.#wake.wait(this.#isCalm ? CALM_INTERVAL : INTERVAL, signal);
+          await this.#wake.wait(this.#isHealthy ? HEALTHY_INTERVAL : INTERVAL, signal);
         }
       } catch (error) {
         if ((signal as { aborted: boolean }).aborted) return;
@@ -116,19 +119,19 @@ export class ControlLoop implements Service {
     this.#options.director?.onReport(local, doing, this.#problem);
   }
 
-  /** Opens the PostgreSQL connections that a promotion needs in advance, so that the promotion is faster. */
+  /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
   #prepareForPromotion(): void {
     this.#options.server.keepReady();
     this.#options.promotion.replication.keepReady();
   }
 
-  async #turn(signal: AbortSignal): Promise<Action> {
+  async #runIteration(signal: AbortSignal): Promise<Action> {
     const { observer, director, log, shared } = this.#options;
     const { view, local } = await observer.look(signal);
     const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
     const why = local.advice === undefined ? reason : `${reason}. ${local.advice}`;
     this.#local = local;
-    this.#isCalm =
+    this.#isHealthy =
       view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
     if (action !== 'promote') this.#report(local, this.#problem ?? why);
     if (why !== this.#logged) {
@@ -137,7 +140,7 @@ export class ControlLoop implements Service {
       const level = local.advice === undefined ? 'info' : 'warn';
       log[level](events.nativeDecision, { state: local.state, action }, text);
     }
-    if (action === 'wait' || this.#comesLater(action)) return 'wait';
+    if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
     await shared.remembered;
     await this.#slots.end();
     await this.#carryOut(action, view, local, signal);
@@ -148,15 +151,15 @@ export class ControlLoop implements Service {
    * Whether to postpone this action. While clients wait for a new primary, all actions except `promote` are postponed,
    * so that they do not slow down the promotion. The delay is at most CLIENTS_FIRST.
    */
-  #comesLater(action: Action): boolean {
+  #shouldPostpone(action: Action): boolean {
     const { shared, member } = this.#options;
     const [move] = shared.coordination?.moves ?? [];
     const record = shared.trusted;
     const successors = [...(record?.entitled.keys() ?? [])].filter(
       (name) => name !== member && shared.report(name)?.state === 'standby',
     );
-    // A stopped primary waits for its successor before it restarts as a standby. Otherwise its clients would reconnect
-    // to it, and their writes would fail.
+    // A stopped primary restarts as a standby, but first waits for another member to be promoted. Otherwise clients
+    // would reconnect to the old primary, and their writes would fail.
     const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {
@@ -191,7 +194,7 @@ export class ControlLoop implements Service {
         return;
       }
       case 'copy':
-        await this.#leave(signal);
+        await this.#leaveRecord(signal);
         await this.#copy(primary, local, signal);
         return;
       case 'repair':
@@ -207,8 +210,8 @@ export class ControlLoop implements Service {
   }
 
   /**
-   * Promotes this member. Only a slow promotion gets a status report in etcd, because each report wakes the control
-   * loops of all members.
+   * Promotes this member. Writes a status report to etcd only if the promotion is slow. Reports are costly, because
+   * each one wakes the control loops of all members.
    */
   async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<Promoted> {
     const { promotion, onReport } = this.#options;
@@ -228,11 +231,11 @@ export class ControlLoop implements Service {
     const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy } = observer.stream;
     const allowed = director?.repairs ?? { rewind: true, copy: true };
-    await this.#leave(signal);
+    await this.#leaveRecord(signal);
     await server.stop('fast', signal);
     if (needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
     try {
-      await this.#takingLong(server.rewind(upstreamOf(shared, primary), signal));
+      await this.#keepWatchdogAlive(server.rewind(upstreamOf(shared, primary), signal));
       log.info(
         events.nativeRepaired,
         { primary, why },
@@ -253,7 +256,7 @@ export class ControlLoop implements Service {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
     };
-    await this.#takingLong(server.copy(upstreamOf(shared, primary), onProgress, signal));
+    await this.#keepWatchdogAlive(server.copy(upstreamOf(shared, primary), onProgress, signal));
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
   }
 
@@ -261,8 +264,8 @@ export class ControlLoop implements Service {
    * Waits for a copy or rewind, which may take hours. Keeps calling `onTurn`, so that the watchdog does not consider
    * the loop stuck.
    */
-  async #takingLong(work: Promise<void>): Promise<void> {
-    const timer = setInterval(this.#options.onTurn, SIGN_OF_LIFE);
+  async #keepWatchdogAlive(work: Promise<void>): Promise<void> {
+    const timer = setInterval(this.#options.onTurn, WATCHDOG_INTERVAL);
     try {
       await work;
     } finally {
@@ -270,7 +273,7 @@ export class ControlLoop implements Service {
     }
   }
 
-  #leave(signal: AbortSignal): Promise<void> {
+  #leaveRecord(signal: AbortSignal): Promise<void> {
     const { store, member, shared } = this.#options;
     return leaveRecord(store, member, (reading: EntitlementReading) => shared.see(reading), signal);
   }

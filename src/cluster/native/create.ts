@@ -58,15 +58,15 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
 }
 
 /**
- * Refuses if another member remembers a cluster whose entitlement record is no longer in etcd. That member may have
- * newer data, which a new cluster would lose.
+ * Throws if another member has ever seen an entitlement record. In that case, a cluster already exists, and etcd has
+ * lost its record. The other member may have newer data, which would be missing from a new cluster.
  */
 function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const others = coordination.reports.filter(({ name, record }) => name !== member && record > 0);
   if (others.length === 0) return;
   const found = others.map(({ name, state }) => `${name} (${state})`).join(', ');
   throw refused(
-    `other members already belong to a cluster: ${found}. Its entitlement record is missing from etcd. ` +
+    `other members already belong to a cluster: ${found}. The cluster's entitlement record is missing from etcd. ` +
       'On the member with the right data, run: pgcm adopt NAME',
   );
 }
@@ -81,8 +81,7 @@ async function ownData(
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }
   switch (state.kind) {
-    // `server.create()` refuses an incomplete data directory, unless it was left behind by an interrupted `pgcm
-    // create`.
+    // `server.create()` accepts an unfinished data directory only if an interrupted `pgcm create` left it behind.
     case 'unfinished':
     case 'empty': {
       say(`creating a database in ${dataDirectory}`);

@@ -3,8 +3,8 @@ export interface View {
   /** An administrator has run `pgcm maintenance on`. */
   readonly maintenance: boolean;
   /**
-   * The state of the entitlement record ("the record") in etcd, which names the primary and the members that may be
-   * promoted.
+   * The state of the entitlement record ("the record") in etcd. The record names the primary and the members that may
+   * be promoted.
    * - `unreadable`: etcd does not answer.
    * - `missing`: this member has never seen a record.
    * - `untrusted`: the record is lost, is damaged, belongs to another cluster, or is older than one that this member
@@ -33,8 +33,9 @@ export interface View {
   /** The record names this member as the primary, and PostgreSQL here is on the timeline in the record. */
   readonly isConfirmed: boolean;
   /**
-   * True if this primary might have been replaced without knowing it: etcd has been unreachable for
-   * `isolation-timeout`, and at least one promotable standby is not streaming from this primary.
+   * True if this primary cannot rule out that another member has been promoted. This requires both of these conditions:
+   * - etcd has been unreachable for `isolation-timeout`.
+   * - At least one promotable standby is not streaming from this primary.
    */
   readonly isCutOff: boolean;
   /**
@@ -48,8 +49,10 @@ export interface View {
    */
   readonly stream: 'fits' | 'elsewhere' | 'differs';
   /**
-   * The record lists this standby as promotable, and the standby has reached the WAL position given there. Also, its
-   * PostgreSQL was started by pgcm.
+   * True if all of these conditions hold:
+   * - The record lists this standby as promotable.
+   * - The standby has reached the WAL position that the record gives for it.
+   * - pgcm started this PostgreSQL, so commits stay blocked until a promotion is confirmed.
    */
   readonly isPromotable: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
@@ -73,7 +76,7 @@ export type Action = 'wait' | 'start' | 'stop' | 'copy' | 'repair' | 'follow' | 
 export interface Decision {
   /** The name of this row of the table `decisions`. */
   readonly name: string;
-  /** The row applies if the view matches all these fields. A list matches any of its values. */
+  /** The row applies if the `View` matches all these fields. If a field is a list, one of its values must match. */
   readonly when: { readonly [K in keyof View]?: View[K] | readonly View[K][] };
   readonly action: Action;
   readonly why: string;

@@ -10,7 +10,7 @@ export interface EtcdLeaderOptions {
   readonly member: string;
   /** The current PostgreSQL primary, according to etcd. */
   readonly primary: () => { readonly name: string; readonly address: Address | undefined } | undefined;
-  /** Chooses which etcd member pgcm sends its requests to, avoiding the one on the PostgreSQL primary's host. */
+  /** Chooses the etcd member that receives pgcm's requests. Avoids the etcd member on the PostgreSQL primary's host. */
   readonly chooseEtcdMember: (primary: Address | undefined, signal: AbortSignal) => Promise<void>;
   /** If this host is the etcd leader, transfers leadership to another host. @returns the name of the new leader */
   readonly leadElsewhere: (signal: AbortSignal) => Promise<string | undefined>;

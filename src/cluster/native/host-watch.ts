@@ -10,9 +10,11 @@ export interface Watched {
 }
 
 /**
- * `answers`: a program accepts connections on this port. `refuses`: the host is up, but nothing listens on the port.
- * `silent`: the host has not answered within the time set by the option `silence-timeout`. `unknown`: pgcm has not
- * watched the host long enough to tell.
+ * The state of the watched host.
+ * - `answers`: a program accepts connections on the watched port.
+ * - `refuses`: the host is up, but nothing listens on the port.
+ * - `silent`: the host has not answered within the time set by the option `silence-timeout`.
+ * - `unknown`: pgcm has not watched the host long enough to tell.
  */
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 
@@ -20,18 +22,19 @@ export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 const INTERVAL: Milliseconds = 100;
 
 /**
- * If this process stalls for longer than this, it may have missed answers, so the host's state is reset to `unknown`.
+ * If pgcm itself stalls for longer than this, it may have missed answers. It then resets the state of the watched host
+ * to `unknown`.
  */
-const OWN_PAUSE: Milliseconds = 3 * INTERVAL;
+const MAX_OWN_STALL: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. If the host runs the primary, this
- * early warning gives pgcm time to ask it for a sign of life through etcd (see second-opinion.ts).
+ * A host counts as quiet after this fraction of silence-timeout without an answer. This is an early warning. It gives
+ * pgcm time to check through etcd whether the primary on that host is alive (see second-opinion.ts).
  */
-const QUIET = 0.4;
+const QUIET_FRACTION = 0.4;
 
 /** pgcm logs a warning if this process was frozen for longer than this. */
-const FROZEN: Milliseconds = 5_000;
+const FROZEN_AFTER: Milliseconds = 5_000;
 
 /**
  * Monitors another host by repeatedly connecting to one of its TCP ports. The kernel of that host answers, even if its
@@ -80,15 +83,16 @@ export class HostWatch {
     let last = monotonic();
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
       const now = monotonic();
-      // If this process was busy, it may not have read an answer that has already arrived.
+      // If this iteration is late, an answer may have arrived that pgcm has not read yet. So a late iteration does not
+      // mark the host as quiet.
       const isOnTime = now - last < 2 * INTERVAL;
-      if (now - last > OWN_PAUSE) this.#forgetAll();
-      if (now - last > FROZEN) this.#onFrozen(now - last);
+      if (now - last > MAX_OWN_STALL) this.#forgetAll();
+      if (now - last > FROZEN_AFTER) this.#onFrozen(now - last);
       last = now;
       if (this.#target === undefined) continue;
       const silence = now - this.#heardAt;
       if (silence >= this.#silence) this.#change('silent');
-      else if (isOnTime && silence >= Math.max(2 * INTERVAL, QUIET * this.#silence)) {
+      else if (isOnTime && silence >= Math.max(2 * INTERVAL, QUIET_FRACTION * this.#silence)) {
         this.#change(this.#state, true);
       }
       this.#connect(this.#target, now);
@@ -116,7 +120,8 @@ export class HostWatch {
       socket.destroy();
     });
     socket.once('error', (error: NodeJS.ErrnoException) => {
-      // Other errors come from this host or from a router, and say nothing about the other host.
+      // Only these two errors prove that the watched host is up. All other errors come from the local host or from a
+      // router.
       if (error.code === 'ECONNREFUSED' || error.code === 'ECONNRESET') heard('refuses');
     });
     socket.once('close', () => this.#open.delete(socket));

@@ -8,10 +8,11 @@ import { PgcmError } from '../../domain/errors.js';
 const ATTEMPTS = 20;
 
 /**
- * A record in etcd lists the members that may be promoted. This function removes this member from the list. Call it
- * before pg_rewind or pg_basebackup changes the data. The record is written even if this member is not listed, because
- * a delayed write that adds this member may still be on its way to etcd. Writing the record changes its revision, so
- * the delayed write fails its compare-and-swap.
+ * Removes this member from the entitlement record in etcd, which lists the members that may be promoted. Call this
+ * function before pg_rewind or pg_basebackup changes the data.
+ *
+ * The function writes the record even if this member is not listed. An earlier request to add this member may still be
+ * on its way to etcd. Writing the record changes its revision, so that request fails its compare-and-swap.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(
@@ -23,7 +24,7 @@ export async function leaveRecord(
   for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
     const { record, revision } = requireRecord(await store.read(signal));
     if (record.primary === member || record.claim?.member === member) {
-      const why = 'the record in etcd names it as the primary or the next primary';
+      const why = 'the record in etcd names this member as the primary or the next primary';
       throw new PgcmError('conflict', `the data of ${member} must not be replaced, because ${why}`);
     }
     const entitled = new Map([...record.entitled].filter(([name]) => name !== member));

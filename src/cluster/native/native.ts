@@ -62,23 +62,23 @@ export interface NativeOptions {
 }
 
 /** How often `follow()` reports the cluster state when nothing changes. */
-const REPEAT: Milliseconds = 1_000;
+const REPEAT_INTERVAL: Milliseconds = 1_000;
 
 /** `follow()` batches changes for this long, because a promotion causes a burst of them. */
-const TOGETHER: Milliseconds = 50;
+const BATCH_DELAY: Milliseconds = 50;
 
 /**
- * Replaces `TOGETHER` during a switchover to another member. The longer wait does not delay clients:
+ * How long `follow()` batches changes during a switchover to another member. The longer wait does not delay clients:
  * the new primary publishes its own address in etcd, without waiting for this member.
  */
-const LATER: Milliseconds = 500;
+const MOVE_BATCH_DELAY: Milliseconds = 500;
 
-const NOTHING = { members: [], reports: [] };
+const NO_MEMBERS = { members: [], reports: [] };
 
 const RETRY = { min: 500, max: 5_000 } satisfies Record<string, Milliseconds>;
 
 /** How often `cancelSwitchover()` checks whether a promotion is still in progress. */
-const CLAIM_ENDS: Milliseconds = 50;
+const CLAIM_POLL_INTERVAL: Milliseconds = 50;
 
 /**
  * The cluster manager for native clusters, in which pgcm itself runs PostgreSQL. The members coordinate through etcd.
@@ -86,7 +86,7 @@ const CLAIM_ENDS: Milliseconds = 50;
  */
 export class Native implements ClusterManager {
   readonly name = 'native';
-  readonly maxSilence: Milliseconds = 3 * REPEAT;
+  readonly maxSilence: Milliseconds = 3 * REPEAT_INTERVAL;
   readonly builtIn: BuiltInManager;
   readonly #options: NativeOptions;
   readonly #shared: SharedState;
@@ -172,7 +172,7 @@ export class Native implements ClusterManager {
     });
     const running: Service = { name: loop.name, run: (signal) => this.#runPostgres(loop, signal) };
     const services: readonly Service[] = [
-      { name: 'taking part in the cluster', run: (signal) => this.#takePart(signal) },
+      { name: 'taking part in the cluster', run: (signal) => this.#registerAndWatch(signal) },
       { name: 'watching the host of the primary', run: (signal) => host.run(signal) },
       peers,
       etcdLeader,
@@ -207,19 +207,19 @@ export class Native implements ClusterManager {
       if (this.#shared.isComplete) {
         onAttempt({ kind: 'seen', began: monotonic(), view: this.#view(this.#observer.isSure) });
       }
-      await this.#changed.changed(REPEAT, signal);
-      await sleep(this.#shared.clientsWaitForAnother ? LATER : TOGETHER, signal);
+      await this.#changed.changed(REPEAT_INTERVAL, signal);
+      await sleep(this.#shared.clientsWaitForAnother ? MOVE_BATCH_DELAY : BATCH_DELAY, signal);
     }
   }
 
   #view(hasQuorum: boolean): ClusterView {
-    const { trusted, whyUntrusted, coordination = NOTHING } = this.#shared;
+    const { trusted, whyUntrusted, coordination = NO_MEMBERS } = this.#shared;
     return viewOf({ record: trusted, whyNone: whyUntrusted, coordination, hasQuorum });
   }
 
   hint(): void {
-    // A hint changes how often a cluster manager is polled. The native manager uses etcd watches instead, so it ignores
-    // hints.
+    // A hint changes how often pgcm polls a cluster manager. The native manager needs no polling, because it watches
+    // etcd. So it ignores hints.
   }
 
   async inspect(signal: AbortSignal): Promise<ManagerInspection> {
@@ -255,7 +255,7 @@ export class Native implements ClusterManager {
     const withdrawn = await coordination.withdrawMoves(id, signal);
     if (withdrawn.length === 0) return withdrawn;
     this.#shared.see(await record.read(signal));
-    while (this.#shared.isClaimed && (await sleep(CLAIM_ENDS, signal)) === 'elapsed');
+    while (this.#shared.isClaimed && (await sleep(CLAIM_POLL_INTERVAL, signal)) === 'elapsed');
     signal.throwIfAborted();
     return withdrawn;
   }
@@ -280,7 +280,7 @@ export class Native implements ClusterManager {
   }
 
   async #run(services: readonly Service[], signal: AbortSignal): Promise<void> {
-    await this.#untilDone((on) => this.#shared.recall(on), signal);
+    await this.#retryUntilDone((on) => this.#shared.recall(on), signal);
     const [failure] = await runServices(services, signal);
     if (failure !== undefined) throw failure.error;
   }
@@ -289,7 +289,7 @@ export class Native implements ClusterManager {
    * Adds this member to the list of members in etcd, and then watches etcd for changes. If another host has the same
    * name, this member tries again until an administrator has changed one of the names.
    */
-  async #takePart(signal: AbortSignal): Promise<void> {
+  async #registerAndWatch(signal: AbortSignal): Promise<void> {
     const { coordination, registration, self, director } = this.#options;
     const onError = (error: unknown): void => {
       const belongsToCluster = this.#shared.seen !== undefined || director !== undefined;
@@ -297,12 +297,12 @@ export class Native implements ClusterManager {
       this.#startsWithoutEtcd = true;
       this.#changed.set(this.#changed.value + 1);
     };
-    await this.#untilDone((on) => coordination.list(self, on), signal, onError);
+    await this.#retryUntilDone((on) => coordination.list(self, on), signal, onError);
     if (!signal.aborted) await Promise.all([this.#shared.run(signal), registration.run(signal)]);
   }
 
   /** Retries `work` until it succeeds, or until the signal is aborted. Logs each problem once. */
-  async #untilDone(
+  async #retryUntilDone(
     work: (signal: AbortSignal) => Promise<void>,
     signal: AbortSignal,
     onError: (error: unknown) => void = () => undefined,
@@ -317,13 +317,13 @@ export class Native implements ClusterManager {
 
   /**
    * Starts the control loop once the cluster state has been read from etcd. That state shows whether the cluster is in
-   * maintenance mode, in which the loop must not touch PostgreSQL. If etcd does not answer, the loop starts anyway,
-   * because it is always safe to start PostgreSQL as a standby.
+   * maintenance mode, in which the loop must not touch PostgreSQL. If etcd does not answer and this host already
+   * belongs to the cluster, the loop starts anyway. It is always safe to start PostgreSQL as a standby.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {
       this.#options.onTurn();
-      await this.#changed.changed(REPEAT, signal);
+      await this.#changed.changed(REPEAT_INTERVAL, signal);
     }
     await loop.run(signal);
   }

@@ -43,9 +43,9 @@ export interface LocalView {
   /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
   /**
-   * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet, because it could be
-   * either a primary or a standby. After hang-timeout without an answer, `isKnown` becomes true, and PostgreSQL counts
-   * as 'starting'.
+   * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet. During that time,
+   * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, `isKnown`
+   * becomes true, and PostgreSQL counts as 'starting'.
    */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
@@ -53,13 +53,13 @@ export interface LocalView {
 }
 
 /** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
-const NEXT_IN_LINE: Milliseconds = 300;
+const PROMOTION_STAGGER: Milliseconds = 300;
 
-const CONNECT: Milliseconds = 500;
+const PORT_TIMEOUT: Milliseconds = 500;
 
 /**
- * pgcm warns if the clock skew between a standby and the primary reaches this value. After a host has been frozen, the
- * measured skew can be wrong until PostgreSQL closes the old replication connection.
+ * pgcm warns if the clock skew between a standby and the primary reaches this value. Note that after a host has been
+ * frozen, the measured skew can be wrong until PostgreSQL closes the old replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -77,13 +77,14 @@ export class Observer {
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
   /**
-   * Whether this member can be sure who the primary is. This is always true while etcd answers. Without etcd, a primary
-   * is sure as long as all promotable standbys stream from it. A standby is sure as long as it is streaming.
+   * Whether this member can be sure who the primary is. Always true while etcd answers. While etcd does not answer:
+   * - On a primary, true as long as all promotable standbys stream from it.
+   * - On a standby, true as long as the standby is streaming.
    */
   isSure = true;
   /**
-   * True if pg_rewind failed before it changed any data. Rebuilding this member from the primary could then destroy
-   * changes that exist only on this member.
+   * True if pg_rewind failed before it changed any data. This member may then still have changes that no other member
+   * has. A full copy from the primary would destroy those changes.
    */
   hasOwnChanges = false;
   /** Whether PostgreSQL answered the last query. */
@@ -131,7 +132,7 @@ export class Observer {
     if (local !== 'standby' || primary !== 'works') return undefined;
     const upstream = shared.trusted?.primary ?? '';
     const { whyUnknown } = this.stream;
-    if (whyUnknown !== undefined) return `It does not stream from ${upstream}: ${whyUnknown}`;
+    if (whyUnknown !== undefined) return `This standby does not stream from ${upstream}: ${whyUnknown}`;
     if (Math.abs(clockAhead) < MINUTE) return undefined;
     const minutes = Math.round(Math.abs(clockAhead) / MINUTE) * MINUTE;
     const how = `${formatDuration(minutes)} ${clockAhead > 0 ? 'ahead of' : 'behind'}`;
@@ -240,7 +241,7 @@ export class Observer {
     // Keep resetting the timer during a promotion attempt. If the attempt fails, the standbys take turns again, in a
     // new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
-    return now - this.#lostSince >= this.#place(record) * NEXT_IN_LINE ? 'lost' : 'unknown';
+    return now - this.#lostSince >= this.#place(record) * PROMOTION_STAGGER ? 'lost' : 'unknown';
   }
 
   async #otherPrimary(record: Entitlement, signal: AbortSignal): Promise<View['primary']> {
@@ -251,19 +252,22 @@ export class Observer {
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
     if (report?.primaryOf === record.timeline) {
-      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. Its
-      // status report in etcd may then be outdated, so check the port of PostgreSQL.
+      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. The
+      // primary's status report in etcd may then be outdated, so check the port of PostgreSQL.
       const isAlone = host.state === 'refuses' && listed !== undefined;
-      return isAlone && !(await listens(listed.address, listed.port, CONNECT, signal)) ? 'lost' : 'works';
+      return isAlone && !(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))
+        ? 'lost'
+        : 'works';
     }
     // Ignore a status report that the primary wrote before it was promoted.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
     // If the primary's host is unreachable, a failed port check would prove nothing: the network could be at fault.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
-    if (!(await listens(listed.address, listed.port, CONNECT, signal))) return 'lost';
+    if (!(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))) return 'lost';
     // PostgreSQL's port accepts connections, but that only proves that the kernel is alive. The primary counts as
-    // frozen if it has no status report in etcd, and this standby has not streamed for hang-timeout.
+    // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
+    // hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
   }
@@ -283,7 +287,7 @@ export class Observer {
     );
   }
 
-  /** Whether a promotable standby is missing, that is, not streaming from this member. */
+  /** Whether at least one promotable standby is not streaming from this member. */
   async #lacksStandby(signal: AbortSignal): Promise<boolean> {
     const { shared, member, allStream } = this.#options;
     if (shared.record?.kind !== 'record') return false;

@@ -21,20 +21,23 @@ export interface PeersOptions {
 }
 
 /**
- * The delay between startup and the first poll of the other members. It is short, so that pgcm soon knows which are
- * down.
+ * The delay between startup and the first poll of the other members. The delay is short, so that pgcm soon knows which
+ * members are down.
  */
-const FIRST: Milliseconds = 1_000;
-const STAY_CONNECTED: Milliseconds = 10_000;
+const FIRST_POLL_DELAY: Milliseconds = 1_000;
+const POLL_INTERVAL: Milliseconds = 10_000;
 
 /**
- * How long to wait for the answer of another member. A slow member is worth waiting for: it may be the only one that
- * knows that the record in etcd is outdated.
+ * How long to wait for the answer of another member. A slow member is worth waiting for, because its answer may be the
+ * only proof that the record in etcd is outdated.
  */
-const ANSWER: Milliseconds = 1_000;
+const ANSWER_TIMEOUT: Milliseconds = 1_000;
 
-/** How long to wait for a member that is probably down. It is short, because clients may be waiting for a promotion. */
-const ANSWER_OF_DEAD: Milliseconds = 150;
+/**
+ * How long to wait for a member that is probably down. This timeout is short, because clients may be waiting for a
+ * promotion.
+ */
+const DOWN_MEMBER_TIMEOUT: Milliseconds = 150;
 
 /**
  * Asks the other members for the newest entitlement record that they have seen. Before a promotion, their answers show
@@ -52,13 +55,14 @@ export class Peers implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let pause = FIRST; (await sleep(pause, signal)) === 'elapsed'; pause = STAY_CONNECTED) {
+    for (let pause = FIRST_POLL_DELAY; (await sleep(pause, signal)) === 'elapsed'; pause = POLL_INTERVAL) {
       await this.allSeen(signal);
     }
   }
 
   /**
-   * Returns the newest record that each member has seen, including this member. Skips members that do not answer.
+   * For each member (including this one), returns the newest record that the member has seen. Skips members that do not
+   * answer.
    * @param except a member to skip, because the caller knows that it will not answer
    */
   async allSeen(signal: AbortSignal, except?: string): Promise<readonly SeenRecord[]> {
@@ -67,7 +71,7 @@ export class Peers implements Service {
     const answers = await Promise.all(
       others.map(async (member) => {
         const { name } = member;
-        const limit = this.#silent.has(name) && !isRunning(name) ? ANSWER_OF_DEAD : ANSWER;
+        const limit = this.#silent.has(name) && !isRunning(name) ? DOWN_MEMBER_TIMEOUT : ANSWER_TIMEOUT;
         try {
           const answer = await runWithDeadline(`asking ${name}`, limit, signal, (on) => ask(member, on));
           this.#silent.delete(name);

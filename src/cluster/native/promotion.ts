@@ -25,7 +25,7 @@ export interface PromotionOptions {
    * seen. The record is stored in etcd, and names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
-  /** The record as this member has last seen it. */
+  /** Returns this member's cached copy of the record. */
   readonly latest: () => EntitlementReading | undefined;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
@@ -47,13 +47,14 @@ export interface Promoted {
 const CONFIRM_WITHIN: Milliseconds = 10_000;
 
 /**
- * Makes this standby the primary. The order of the steps guarantees that no acknowledged commit is lost, even if the
- * old primary still runs, or another member tries to become the primary at the same time:
+ * Makes this standby the primary. The order of the steps guarantees that no acknowledged commit is lost. This holds
+ * even if the old primary still runs, or if another member tries to become the primary at the same time. The steps are:
  *
  * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
- * 2. Promote PostgreSQL to this timeline. A special value of synchronous_standby_names, the barrier, blocks commits.
+ * 2. Promote PostgreSQL to this timeline. Commits still wait, because synchronous_standby_names has a value that no
+ *    standby matches. This value is called the barrier.
  * 3. Confirm the promotion in the record. The record then lists only this member as promotable.
- * 4. Remove the barrier. With sync-mode=strict, it stays until a standby is streaming.
+ * 4. Remove the barrier. With sync-mode=strict, the barrier stays until a standby is streaming.
  *
  * If the promotion cannot be confirmed, PostgreSQL is stopped. This loses no acknowledged commit, because all commits
  * since the promotion were still waiting.
@@ -88,8 +89,8 @@ export async function becomePrimary(
       );
     }
     const confirmedAt = monotonic();
-    // A session that has ended no longer holds the advisory lock, and cannot remove the barrier. In that case, `pgcm
-    // supervise` removes the barrier at its next update of synchronous_standby_names.
+    // Remove the barrier (step 4). This is not possible if the session has ended, because its advisory lock is gone. In
+    // that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -143,8 +144,8 @@ interface Claimed {
  * Claims the next timeline. For a switchover, the first attempt uses a cached copy of the record, to save time. If the
  * copy is stale, the attempt fails. Then the second attempt reads the record from etcd.
  *
- * If the primary was lost, the record is always read first, because the same failure may have taken down the etcd
- * leader. A write that is sent during the leader election may get lost, whereas a read just waits for the new leader.
+ * If the primary was lost, pgcm always reads the record from etcd first. The etcd leader may have failed together with
+ * the primary. While etcd elects a new leader, a write may get lost, but a read just waits.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */
@@ -256,7 +257,7 @@ async function confirm(
     ) {
       throw new PgcmError(
         'conflict',
-        `the record in etcd now names ${record.claim?.member ?? record.primary} as the (next) primary`,
+        `the record in etcd now names ${record.claim?.member ?? record.primary} as the primary or the next primary`,
       );
     }
   }

@@ -15,13 +15,13 @@ export interface ReporterOptions {
 }
 
 /** The maximum length of the field `doing` in a report, in characters. */
-const LONGEST = 1_000;
+const MAX_DOING_LENGTH = 1_000;
 
 /** Writes the status report of this member to etcd. */
 export class Reporter {
   readonly #options: ReporterOptions;
   /** The latest state reported by the control loop, which manages the local PostgreSQL. */
-  #found: MemberReport | undefined;
+  #lastReport: MemberReport | undefined;
   /** How much WAL this member had when it last lost contact with the primary. */
   #position = 0n;
   #missesPrimary = false;
@@ -35,8 +35,8 @@ export class Reporter {
     const { member: name, shared, diskHangs } = this.#options;
     const hangs = diskHangs() && state === 'primary';
     this.#notePosition(position);
-    this.#found = {
-      ...{ name, streams, position: this.#position, doing: doing.slice(0, LONGEST) },
+    this.#lastReport = {
+      ...{ name, streams, position: this.#position, doing: doing.slice(0, MAX_DOING_LENGTH) },
       state: hangs ? 'hanging' : isKnown ? state : UNKNOWN,
       primaryOf: hangs ? 0 : timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
@@ -50,17 +50,17 @@ export class Reporter {
    * whether the primary is alive, and the primary replies in `answers` (see SecondOpinion).
    */
   publish(): void {
-    if (this.#found === undefined) return;
+    if (this.#lastReport === undefined) return;
     const { member, shared, opinion, registration } = this.#options;
     const { question, answer } = opinion;
     const isPrimary = shared.trusted?.primary === member;
-    registration.set({ ...this.#found, asks: question, answers: isPrimary ? answer : 0 });
+    registration.set({ ...this.#lastReport, asks: question, answers: isPrimary ? answer : 0 });
   }
 
   /**
    * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
-   * decide which of them is promoted. Always reporting the current position would cause a busy loop: each report wakes
-   * the control loop, which would then report a newer position.
+   * decide which of them is promoted. The saved position is not updated afterwards, because that would cause a busy
+   * loop: each report wakes the control loop, which would then report a newer position.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

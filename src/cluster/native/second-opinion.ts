@@ -20,21 +20,21 @@ export interface SecondOpinionOptions {
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;
   #question = 0;
-  #isOpen = false;
+  #isChecking = false;
 
   constructor(options: SecondOpinionOptions) {
     this.#options = options;
   }
 
   /**
-   * The sequence number of this member's latest liveness check, or 0 if there was none. It is not reset after the
-   * check, because that would cost another write to etcd.
+   * The sequence number of this member's latest liveness check, or 0 if there was none. The number is not reset after
+   * the check, because a reset would cost another write to etcd.
    */
   get question(): number {
     const { isQuiet, reports } = this.#options;
-    const wasOpen = this.#isOpen;
-    this.#isOpen = isQuiet();
-    if (this.#isOpen && !wasOpen) {
+    const wasChecking = this.#isChecking;
+    this.#isChecking = isQuiet();
+    if (this.#isChecking && !wasChecking) {
       this.#question = 1 + Math.max(0, ...reports().map(({ asks, answers }) => Math.max(asks, answers)));
     }
     return this.#question;
@@ -45,12 +45,12 @@ export class SecondOpinion {
     const { question } = this;
     const name = this.#options.primary();
     const reports = this.#options.reports();
-    return this.#isOpen && reports.some((report) => report.name === name && report.answers >= question);
+    return this.#isChecking && reports.some((report) => report.name === name && report.answers >= question);
   }
 
   /** True if the primary is not reachable directly, and has not answered through etcd either. */
   get isUnanswered(): boolean {
-    return !this.isAnswered && this.#isOpen;
+    return !this.isAnswered && this.#isChecking;
   }
 
   /**

@@ -19,21 +19,21 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
- * The maximum lifetime of a claim. A claim is an entry in the entitlement record in etcd: a standby writes it before
- * its promotion, to reserve the next timeline. A claim fails if it expires or is replaced before the promotion is
- * complete. Each failure doubles the lifetime of the next claim, up to this limit.
+ * The maximum lifetime of a claim. Before its promotion, a standby reserves the next timeline by writing a claim into
+ * the entitlement record in etcd. A claim fails if it expires or is replaced before the promotion is complete. Each
+ * failure doubles the lifetime of the next claim, up to this limit.
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
 /**
- * If etcd has not answered for this long, the entitlement record counts as unreadable. A healthy etcd is never silent
- * for so long, because it answers the regular lease renewals of `pgcm supervise`.
+ * If etcd has not answered for this long, the entitlement record counts as unreadable. `pgcm supervise` renews its
+ * lease more often than this, so a healthy etcd is never silent for so long.
  */
-const ETCD_SILENT: Milliseconds = 5_000;
+const MAX_ETCD_SILENCE: Milliseconds = 5_000;
 
 /**
- * While clients wait for a new primary, the members that are not being promoted postpone restarts and repairs for at
- * most this long.
+ * While one member is being promoted, clients wait. So the other members postpone restarts and repairs, but for at most
+ * this long.
  */
 export const CLIENTS_FIRST: Milliseconds = 2_000;
 
@@ -42,8 +42,8 @@ export interface SharedStateOptions {
   readonly record: Pick<EntitlementStore, 'follow'>;
   readonly coordination: Pick<CoordinationStore, 'follow'>;
   /**
-   * Stores the newest entitlement record that this member has seen, in a file outside the data directory. This lets
-   * pgcm notice that etcd was restored from a backup.
+   * A file outside the data directory. It identifies the newest entitlement record that this member has seen. If the
+   * record in etcd is older, pgcm can tell that etcd was restored from a backup.
    */
   readonly memory: {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
@@ -106,7 +106,7 @@ export class SharedState {
   }
 
   /**
-   * Resolves once the newest record has been saved to the local disk. Wait for that before you act on the record.
+   * Resolves once the newest record has been saved to the local disk. Await this promise before you act on the record.
    * @throws PgcmError if this member could not store the newest record that it has seen
    */
   get remembered(): Promise<void> {
@@ -115,7 +115,7 @@ export class SharedState {
   }
 
   get hearsEtcd(): boolean {
-    return this.silence < ETCD_SILENT;
+    return this.silence < MAX_ETCD_SILENCE;
   }
 
   /** The time since etcd last answered. */
@@ -155,7 +155,10 @@ export class SharedState {
     this.#seen = await this.#options.memory.read(signal);
   }
 
-  /** The request to move the primary to this member. Requests for an earlier primary or timeline are ignored. */
+  /**
+   * The switchover request whose target is this member. A request counts only if it names the current primary and
+   * timeline.
+   */
   get requested(): MoveRequest | undefined {
     const record = this.trusted;
     return this.#coordination?.moves.find(
@@ -165,8 +168,8 @@ export class SharedState {
   }
 
   /**
-   * Whether a switchover to another member has just begun. If so, this member suspends its control loop, because its
-   * checks and reports would slow down the other members while clients wait.
+   * Whether a switchover to another member has just begun. If so, this member suspends its control loop. The loop's
+   * checks and reports would slow down the switchover while clients wait.
    */
   get clientsWaitForAnother(): boolean {
     const move = this.#coordination?.moves.find(({ to }) => to !== this.#options.member);
@@ -186,7 +189,8 @@ export class SharedState {
   }
 
   /**
-   * Accepts a record from the etcd watch. This member also passes its own writes here, because the watch lags a little.
+   * Accepts a record from the etcd watch. When this member writes the record itself, it also calls this method
+   * directly, because the watch lags a little.
    */
   see(reading: EntitlementReading): void {
     if (reading.kind === 'record' && this.#record?.kind === 'record') {

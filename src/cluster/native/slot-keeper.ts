@@ -7,7 +7,7 @@ import { monotonic } from '../../util/clock.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { SharedState } from './shared.js';
 
-const EVERY: Milliseconds = 10_000;
+const UPDATE_INTERVAL: Milliseconds = 10_000;
 
 export interface SlotKeeperOptions {
   readonly member: string;
@@ -42,14 +42,16 @@ export class SlotKeeper {
     // A new member cannot replicate without a slot, so a change of members triggers an update immediately.
     const isDue = monotonic() >= this.#dueAt || others.join() !== this.#members;
     if (record === undefined || !isDue || this.#work !== undefined) return;
-    this.#dueAt = monotonic() + EVERY;
+    this.#dueAt = monotonic() + UPDATE_INTERVAL;
     this.#members = others.join();
     const primary = record.primary === member ? undefined : shared.upstream(record.primary);
     const abort = new AbortController();
     this.#work = { abort, done: this.#update(others, primary, abort.signal) };
   }
 
-  /** Cancels a running update. Call this before another operation on PostgreSQL, because only one may run at a time. */
+  /**
+   * Cancels a running update. Call this before any other operation on PostgreSQL, because operations must not overlap.
+   */
   async end(): Promise<void> {
     this.#work?.abort.abort();
     await this.#work?.done;

@@ -14,8 +14,11 @@ export interface StreamCheckOptions {
   readonly onCompared: () => void;
 }
 
-/** The grace period for a standby to start streaming. After this time, pgcm compares it with the primary. */
-const STREAMS_SOON: Milliseconds = 1_000;
+/**
+ * The grace period for a standby to start streaming. If the standby still does not stream after this time, pgcm
+ * compares its data with the primary's.
+ */
+const STREAM_GRACE_PERIOD: Milliseconds = 1_000;
 const COMPARE_EVERY: Milliseconds = 3_000;
 
 /**
@@ -49,7 +52,7 @@ export class StreamCheck {
     return result?.kind === 'differs' && result.needsCopy === true;
   }
 
-  /** Why the last comparison was inconclusive. Undefined if it had a result, or if none has run yet. */
+  /** Why the last comparison was inconclusive. Undefined if it was conclusive, or if no comparison has run yet. */
   get whyUnknown(): string | undefined {
     const result = this.#comparison?.result;
     return result?.kind === 'unknown' ? result.why : undefined;
@@ -57,7 +60,7 @@ export class StreamCheck {
 
   /**
    * Call this when PostgreSQL is down. When PostgreSQL is back, it gets a new grace period to start streaming
-   * (STREAMS_SOON).
+   * (STREAM_GRACE_PERIOD).
    */
   forget(): void {
     this.#silentSince = undefined;
@@ -80,7 +83,7 @@ export class StreamCheck {
     }
     const now = monotonic();
     this.#silentSince ??= now;
-    if (now - this.#silentSince < STREAMS_SOON) return 'fits';
+    if (now - this.#silentSince < STREAM_GRACE_PERIOD) return 'fits';
     // Ignore a comparison from before the last start of PostgreSQL, because the data may have been repaired since.
     const last = this.#comparison;
     const known = last?.timeline === record.timeline && last.at >= this.#silentSince ? last : undefined;

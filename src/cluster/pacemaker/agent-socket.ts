@@ -6,7 +6,7 @@ export interface Order {
   readonly action: string;
   /** The name of this node in Pacemaker. */
   readonly node: string;
-  /** The name of the resource, without the clone instance suffix, such as ":0". */
+  /** The name of the resource without its instance number: "pgsql:0" becomes "pgsql". */
   readonly resource: string;
   /** True for a Pacemaker probe: a one-off monitor action to find out whether PostgreSQL runs here. */
   readonly isProbe: boolean;
@@ -23,7 +23,7 @@ export interface Answer {
 }
 
 /** The maximum length of a request, in characters. The resource agent never sends more. */
-const LONGEST = 100_000;
+const MAX_REQUEST_LENGTH = 100_000;
 
 /**
  * Reads a request from the resource agent, and answers it. The first line of the request is the action. The agent's
@@ -31,8 +31,8 @@ const LONGEST = 100_000;
  * is the exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
  * If pgcm itself shuts down during an action, it sends no answer. The agent then retries. If pgcm stays down, the agent
- * handles monitor, stop and demote on its own. Answering with an error would be worse, because Pacemaker fences the
- * node after a failed stop.
+ * handles monitor, stop and demote on its own. pgcm does not answer with an error during its shutdown, because
+ * Pacemaker fences the node if a stop action fails.
  */
 export function serveAgent(
   socket: Socket,
@@ -43,7 +43,7 @@ export function serveAgent(
   let text = '';
   const read = (chunk: string): void => {
     text += chunk;
-    if (text.length > LONGEST) socket.destroy();
+    if (text.length > MAX_REQUEST_LENGTH) socket.destroy();
     if (socket.destroyed || !text.endsWith('\n\n')) return;
     socket.off('data', read);
     const answer = withEither(ending, gone.signal, (on) => take(parseOrder(text), on));
@@ -58,15 +58,15 @@ export function serveAgent(
   socket.once('close', () => gone.abort());
 }
 
-const PARAMETER = 'OCF_RESKEY_';
+const PARAMETER_PREFIX = 'OCF_RESKEY_';
 
 export function parseOrder(text: string): Order {
   const [action = '', ...lines] = text.trimEnd().split('\n');
   const variables = new Map(lines.map((line) => [line.replace(/=.*/s, ''), line.replace(/^[^=]*=/, '')]));
-  const ofPacemaker = (name: string): string => variables.get(`${PARAMETER}CRM_meta_${name}`) ?? '';
+  const ofPacemaker = (name: string): string => variables.get(`${PARAMETER_PREFIX}CRM_meta_${name}`) ?? '';
   const parameters = [...variables]
-    .filter(([name]) => name.startsWith(PARAMETER) && !name.startsWith(`${PARAMETER}CRM_meta_`))
-    .map(([name, value]) => [name.slice(PARAMETER.length), value] as const);
+    .filter(([name]) => name.startsWith(PARAMETER_PREFIX) && !name.startsWith(`${PARAMETER_PREFIX}CRM_meta_`))
+    .map(([name, value]) => [name.slice(PARAMETER_PREFIX.length), value] as const);
   return {
     action,
     node: ofPacemaker('on_node'),

@@ -14,7 +14,7 @@ const LOCK_FILE = 'PGSQL.lock';
 /** The default of the agent's parameter tmpdir. */
 const DEFAULT_FOLDER = '/var/lib/pgsql/tmp';
 
-const REMOVE_WITHIN: Milliseconds = 5_000;
+const LOCK_FILE_TIMEOUT: Milliseconds = 5_000;
 
 /** The resource agent that runs PostgreSQL on this node. */
 export class Agent {
@@ -47,11 +47,11 @@ export class Agent {
   async keepsDown(mon: CrmMon, signal: AbortSignal): Promise<boolean> {
     const file = await this.lockFile(mon, signal);
     if (file === undefined) return false;
-    return runWithDeadline(`looking for ${file}`, REMOVE_WITHIN, signal, () =>
+    return runWithDeadline(`looking for ${file}`, LOCK_FILE_TIMEOUT, signal, () =>
       access(file).then(
         () => true,
-        // If pgcm has no access to the folder, it assumes that the file exists. Then `rejoin` tries to delete the file,
-        // and reports why it cannot.
+        // If pgcm has no access to the folder, assume that the file exists. `rejoin` will then fail to delete the file,
+        // and report the reason.
         (error: unknown) => !(error instanceof Error && 'code' in error && error.code === 'ENOENT'),
       ),
     );
@@ -68,11 +68,11 @@ export class Agent {
 
   async #remove(file: string, signal: AbortSignal): Promise<void> {
     try {
-      await runWithDeadline(`removing ${file}`, REMOVE_WITHIN, signal, () => rm(file, { force: true }));
+      await runWithDeadline(`removing ${file}`, LOCK_FILE_TIMEOUT, signal, () => rm(file, { force: true }));
     } catch (cause) {
       throw new PgcmError(
         'unavailable',
-        `cannot delete ${file}, which prevents the start of the old primary: ${describeError(cause)}. Run as root: rm -f ${file}`,
+        `cannot delete ${file}: ${describeError(cause)}. The old primary cannot start while this file exists. Run as root: rm -f ${file}`,
         { cause, retryable: false },
       );
     }

@@ -19,7 +19,7 @@ export interface ClusterConfig {
   readonly 'no-fencing': boolean;
 }
 
-const READING: Milliseconds = 5_000;
+const READ_TIMEOUT: Milliseconds = 5_000;
 
 /** Renders the Pacemaker configuration for pgcm's own resource agent. There is one template each for crm and pcs. */
 export async function renderClusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
@@ -44,7 +44,7 @@ export async function renderClusterConfig(config: ClusterConfig, signal: AbortSi
 }
 
 async function readTemplate(path: string, signal: AbortSignal): Promise<string> {
-  return runWithDeadline(`reading ${path}`, READING, signal, async (within) => {
+  return runWithDeadline(`reading ${path}`, READ_TIMEOUT, signal, async (within) => {
     try {
       return await readFile(path, { encoding: 'utf8', signal: within });
     } catch (cause) {

@@ -19,7 +19,7 @@ export interface ClusterPollerOptions {
  * How often pgcm polls Pacemaker:
  *     calm       once per poll interval
  *     expecting  often, because this node is about to be promoted, and pgcm then needs up-to-date cluster state
- *     settling   fastest, because this node was promoted, and clients wait until its address is published
+ *     settling   most often, because this node was promoted, and clients wait until pgcm publishes its address in etcd
  */
 type Pace = 'calm' | 'expecting' | 'settling';
 
@@ -34,17 +34,16 @@ const SETTLING: { readonly interval: Milliseconds; readonly span: Milliseconds }
 
 /**
  * When the primary begins to move, polling pauses for `span`, because a poll would slow down the move. Most moves end
- * within this time. After a pause, polling continues for at least `awakeAfter`, so that repeated pauses cannot hide a
- * failed move.
+ * within this time. Two pauses are at least `awakeAfter` apart, so that repeated pauses cannot hide a failed move.
  */
-const REST: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } = {
+const MOVE_PAUSE: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } = {
   span: 2_000,
   awakeAfter: 10_000,
 };
 
 /**
- * The delay between the hint 'outdated' (the cluster has changed since the last poll) and the extra poll that it
- * triggers. The delay lets the proxies switch to a new primary before crm_mon adds load.
+ * The hint 'outdated' means that the cluster has changed since the last poll. It triggers an extra poll after this
+ * delay. The delay lets the proxies switch to a new primary before crm_mon adds load.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 
@@ -74,7 +73,7 @@ export class ClusterPoller {
         return;
       }
       case 'move-expected':
-        if (now >= this.#restingUntil + REST.awakeAfter) this.#restingUntil = now + REST.span;
+        if (now >= this.#restingUntil + MOVE_PAUSE.awakeAfter) this.#restingUntil = now + MOVE_PAUSE.span;
         return;
       case 'clients-wait':
         this.#expectingUntil = 0;
@@ -99,7 +98,8 @@ export class ClusterPoller {
     while (!signal.aborted) {
       const began = monotonic();
       await this.#poll(onAttempt, signal);
-      // Polls can slow down a promotion. So wait at least as long as the last poll took, capped at the poll interval.
+      // Polls can slow down a promotion. So wait at least as long as the last poll took, but never longer than
+      // `pollInterval`.
       const took = Math.min(monotonic() - began, this.#options.pollInterval);
       await this.#pause(Math.max(this.#interval(), took), signal);
     }
@@ -119,8 +119,8 @@ export class ClusterPoller {
   }
 
   /**
-   * Waits until the next poll is due, or until `hint()` requests a poll. Returns at once if such a request came during
-   * the last poll.
+   * Waits until the next poll is due, or until `hint()` requests a poll. Returns at once if `hint()` requested a poll
+   * while the last poll was still running.
    */
   async #pause(ms: Milliseconds, signal: AbortSignal): Promise<void> {
     const due = monotonic() + ms;

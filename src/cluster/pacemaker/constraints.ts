@@ -129,7 +129,7 @@ function toPreference(of: Rule, role: string | undefined): Preference {
     score: of['@score'] ?? (of['@score-attribute'] === undefined ? 'INFINITY' : '?'),
     role: of['@role'] ?? role,
     node: all ? node?.['@value'] : undefined,
-    // With `or`, another condition may keep the rule in effect after its end date.
+    // If the rule joins its conditions with `or`, it may still apply after the end date.
     end: all && ends.length > 0 ? Math.min(...ends) : undefined,
   };
 }

@@ -245,7 +245,8 @@ function syncStateOf(of: MonAttributes | undefined, instances: readonly MonInsta
 }
 
 /**
- * The name of the resource in the clone, such as `pgsql`. crm_mon prints an instance of it as `pgsql` or as `pgsql:0`.
+ * The name of the resource inside the clone, such as `pgsql`. Removes the instance number that crm_mon may append
+ * (`pgsql:0`).
  */
 export function primitiveOf(instance: MonInstance): string {
   return instance['@id'].replace(/:\d+$/, '');

@@ -9,7 +9,7 @@ const NEW_CLUSTER: Decision = {
   name: 'new-cluster',
   when: { record: 'missing' },
   action: 'wait',
-  why: 'there is no record of who may be promoted yet. It is created when all members answer',
+  why: 'there is no record of who may be promoted yet. pgcm creates the record when all members answer',
 };
 
 const table: readonly Decision[] = decisions.flatMap((row: Decision) => {
@@ -35,7 +35,7 @@ export interface Situation {
   readonly view: View;
   /** The name of the Pacemaker resource. After pgcm starts, the name is undefined until the resource agent sends it. */
   readonly resource: string | undefined;
-  /** The parameters of the resource. They are also undefined until the agent sends them. */
+  /** The parameters of the resource. After pgcm starts, they are undefined until the resource agent sends them. */
   readonly parameters: Order['parameters'] | undefined;
   /** How the data of this member differ from the data of the primary. */
   readonly difference: string;
@@ -49,9 +49,8 @@ export interface Situation {
 }
 
 /**
- * Decides what pgcm does with PostgreSQL on its own, apart from the actions that Pacemaker requests. pgcm always
- * retries an interrupted base backup. The resource parameters `rewind` and `rebuild` say which other repairs are
- * allowed.
+ * Decides what pgcm does with PostgreSQL between two requests from Pacemaker. pgcm always retries an interrupted base
+ * backup. The resource parameters `rewind` and `rebuild` say which other repairs are allowed.
  */
 export function decideUnderPacemaker(situation: Situation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;
@@ -68,7 +67,7 @@ export function decideUnderPacemaker(situation: Situation): Decision {
   return {
     ...decision,
     action: 'wait',
-    why: `${reason}. To let pgcm copy the data of the primary: ${command}`,
+    why: `${reason}. To let pgcm copy the data of the primary, run: ${command}`,
   };
 }
 

@@ -13,12 +13,13 @@ export interface FirstRecordOptions {
 }
 
 /**
- * Creates the first entitlement record (the list of members that may be promoted) of a new cluster. Once all members
- * are reachable, the member with the most WAL creates the record. A tie goes to the member whose name sorts first.
+ * Creates the first entitlement record of a new cluster. The record lists the members that may be promoted. Once all
+ * members are reachable, the member with the most WAL creates the record. A tie goes to the member whose name sorts
+ * first.
  *
- * If the most recent primary were missing from this host's `cluster-members` option, a member with less WAL could win,
- * and commits would be lost. To detect an incomplete list, pgcm compares its length with Pacemaker's clone-max, which
- * is the same on all nodes.
+ * This host's option `cluster-members` must list all members. If it omitted the most recent primary, a member with less
+ * WAL could create the record, and commits would be lost. So pgcm checks that the number of listed members equals
+ * Pacemaker's clone-max, which is the same on all nodes.
  * @returns the reason why the record cannot be created. Returns undefined if the record now exists, or if it is up to
  * another member to create it.
  */

@@ -6,12 +6,12 @@ import { sleep } from '../../util/deadline.js';
 import { parseConstraints, type LocationConstraint } from './constraints.js';
 import type { PacemakerTools } from './tools.js';
 
-/** pgcm moves the primary with a location constraint. Its id is this prefix, followed by the id of the switchover. */
+/** pgcm moves the primary with a location constraint. The constraint's id is this prefix plus the switchover's id. */
 const PREFIX = 'pgcm-move-';
 
 /**
  * If nobody removes the constraint, it expires after this time. The lifetime is long to allow for clock skew: pgcm
- * calculates the expiry date on this host, but Pacemaker may check it on another.
+ * calculates the expiry date on this host, but Pacemaker may check that date on another host.
  */
 const LIFETIME: Milliseconds = 10 * 60_000;
 
@@ -20,7 +20,7 @@ const LIFETIME: Milliseconds = 10 * 60_000;
  * deletion.
  */
 const GONE_WITHIN: Milliseconds = 1_000;
-const LOOK_AGAIN: Milliseconds = 50;
+const CHECK_INTERVAL: Milliseconds = 50;
 
 export type MoveTools = Pick<PacemakerTools, 'addConstraint' | 'constraints' | 'change'>;
 
@@ -88,7 +88,7 @@ export class Moves {
         );
       }
       // If the signal is aborted, the next read throws.
-      await sleep(LOOK_AGAIN, signal);
+      await sleep(CHECK_INTERVAL, signal);
     }
   }
 
@@ -132,8 +132,8 @@ export function moveXml(resource: string, member: string, switchover: string, en
 }
 
 /**
- * Validates a switchover id. This prevents XML injection: the id comes from a client of the failover API, and is not
- * escaped.
+ * Validates a switchover id. This prevents XML injection: the id comes from a client of the failover API, and pgcm puts
+ * it into XML without escaping.
  */
 function isId(text: string): boolean {
   return /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/.test(text);

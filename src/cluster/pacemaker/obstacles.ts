@@ -38,7 +38,7 @@ export function obstaclesOf(situation: Situation): readonly Obstacle[] {
 
 /**
  * pgcm does not support the resource agent of PAF (PostgreSQL Automatic Failover). PAF does not tell Pacemaker which
- * standby is synchronous. It also cancels a promotion when pgcm removes the constraint that moves the primary.
+ * standby is synchronous. Also, PAF cancels a promotion when pgcm removes the location constraint of the switchover.
  */
 function* unsupportedAgent({ mon }: Situation): Generator<Obstacle> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));
@@ -196,7 +196,8 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
     const expression = new RegExp(pattern);
     return own.some((one) => expression.test(one));
   } catch {
-    // JavaScript does not support every POSIX regular expression. Assume that an unsupported one matches this resource.
+    // JavaScript does not support every POSIX regular expression. If the pattern is not supported, assume that it
+    // matches.
     return true;
   }
 }
@@ -213,8 +214,8 @@ function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situ
 }
 
 /**
- * Whether this preference pins the primary to a node (score +INFINITY). A preference that names no role counts only if
- * it was created with crm_resource (`cli-*`).
+ * Whether this preference pins the primary to a node (score +INFINITY). Only two kinds of preference count: those for
+ * the Promoted role, and those created with crm_resource (`cli-*`).
  */
 function isPreference(preference: Preference, { id }: LocationConstraint): boolean {
   if (!isInfinite(preference.score, '+')) return false;

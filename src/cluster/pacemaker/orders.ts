@@ -17,20 +17,20 @@ import { serveAgent, type Answer, type Order } from './agent-socket.js';
 import { primaryScore, rate, type Scores } from './scores.js';
 
 /** After PostgreSQL starts, a standby may need this long to replay the WAL that it already has. */
-const REPLAY: Milliseconds = 3_000;
-const LOOK_AGAIN: Milliseconds = 20;
+const REPLAY_TIMEOUT: Milliseconds = 3_000;
+const REPLAY_CHECK_INTERVAL: Milliseconds = 20;
 
 /** How long a start action waits for PostgreSQL. Pacemaker promotes no member until that action returns. */
 const STARTS_WITHIN: Milliseconds = 20_000;
 
 /** After a failed promotion, Pacemaker gets this long to promote another member. */
-const OTHERS_FIRST: Milliseconds = 5_000;
+const PROMOTION_BACKOFF: Milliseconds = 5_000;
 
 /** When a standby stops streaming, pgcm waits this long before it tells Pacemaker. */
-const STREAMS_SOON: Milliseconds = 10_000;
+const STREAM_GRACE_PERIOD: Milliseconds = 10_000;
 
-/** The retry interval for creating the entitlement record, which lists the members that may be promoted. */
-const FIRST_RECORD: Milliseconds = 1_000;
+/** How often pgcm tries to create the first entitlement record (the list of members that may be promoted). */
+const RECORD_RETRY_INTERVAL: Milliseconds = 1_000;
 
 export interface OrdersOptions {
   readonly member: string;
@@ -53,7 +53,7 @@ export class Orders implements Director {
   readonly #options: OrdersOptions;
   /**
    * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. The flag is cleared once
-   * PostgreSQL is up, because a restart after a crash is Pacemaker's decision.
+   * PostgreSQL is up and needs no repair. So if PostgreSQL crashes later, Pacemaker decides whether to restart it.
    */
   #mayStart = false;
   /** Whether the control loop's last check showed that this member may be promoted. */
@@ -61,16 +61,16 @@ export class Orders implements Director {
   /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
   /**
-   * The last known state of PostgreSQL. After pgcm starts, and after an order has acted on PostgreSQL, the value is
-   * undefined until the control loop checks PostgreSQL again.
+   * The last known state of PostgreSQL. The value is undefined at first, and is reset whenever an order has acted on
+   * PostgreSQL. The control loop's next check sets it again.
    */
-  readonly #found = new Latest<Report | undefined>(undefined);
-  readonly #waiting: (() => Promise<void>)[] = [];
+  readonly #lastReport = new Latest<Report | undefined>(undefined);
+  readonly #queue: (() => Promise<void>)[] = [];
   #interrupt = new AbortController();
   #parts: DirectedParts | undefined;
   #refusedUntil: Milliseconds = 0;
   /** When `#rate` last saw this standby streaming. */
-  #streamedAt: Milliseconds = -STREAMS_SOON;
+  #streamedAt: Milliseconds = -STREAM_GRACE_PERIOD;
   #instances: number | undefined;
   /** The parameters of the Pacemaker resource. After pgcm starts, they are undefined until the agent sends them. */
   #parameters: Order['parameters'] | undefined;
@@ -99,7 +99,7 @@ export class Orders implements Director {
   }
 
   onReport(local: LocalView, doing: string, problem: string | undefined): void {
-    this.#found.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
+    this.#lastReport.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
     // PostgreSQL has died. Tell Pacemaker now, instead of waiting for the next monitor action.
     if (isDown(local.state) && !this.#mayStart) this.#rate(local);
   }
@@ -112,8 +112,9 @@ export class Orders implements Director {
     const { member, scores } = this.#options;
     const { shared } = this.#parts ?? {};
     if (local.streams) this.#streamedAt = monotonic();
-    // Ignore short gaps: when the primary is replaced, all standbys lose their connection for a moment.
-    const streams = local.state === 'standby' && monotonic() - this.#streamedAt < STREAMS_SOON;
+    // Ignore short interruptions of streaming: when the primary is replaced, all standbys lose their connection for a
+    // moment.
+    const streams = local.state === 'standby' && monotonic() - this.#streamedAt < STREAM_GRACE_PERIOD;
     // Until etcd has answered, pgcm does not know who may be promoted.
     if (shared?.record === undefined || !local.isKnown || monotonic() < this.#refusedUntil) return;
     const rating = rate({
@@ -149,20 +150,20 @@ export class Orders implements Director {
 
   async #loop({ loop }: DirectedParts, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift()) await work();
+      for (let work = this.#queue.shift(); work !== undefined; work = this.#queue.shift()) await work();
       this.#interrupt = new AbortController();
       await withEither(signal, this.#interrupt.signal, (on) => loop.run(on));
     }
   }
 
   /** Stops the control loop while `work` runs, because only one operation on PostgreSQL may run at a time. */
-  #instead(work: () => Promise<void>): Promise<void> {
+  #runExclusively(work: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push(() => {
+      this.#queue.push(() => {
         // `work` may have changed the state of PostgreSQL. So the next monitor action must wait for a new check.
         const forget = (): void => {
           this.#isPromotable = false;
-          this.#found.set(undefined);
+          this.#lastReport.set(undefined);
         };
         return work().finally(forget).then(resolve, reject);
       });
@@ -173,9 +174,9 @@ export class Orders implements Director {
   async #createRecord({ shared }: DirectedParts, signal: AbortSignal): Promise<void> {
     const { createRecord, log } = this.#options;
     const problems = new LogOnce();
-    while ((await sleep(FIRST_RECORD, signal)) === 'elapsed') {
+    while ((await sleep(RECORD_RETRY_INTERVAL, signal)) === 'elapsed') {
       if (shared.seen !== undefined || shared.record?.kind !== 'missing') continue;
-      if (this.#found.value?.state !== 'standby' || this.#instances === undefined) continue;
+      if (this.#lastReport.value?.state !== 'standby' || this.#instances === undefined) continue;
       const error = await createRecord(this.#instances, signal).catch(describeError);
       if (error === undefined || !problems.isNew('record', error)) continue;
       const text = 'there is no record of who may be promoted yet, so no member is promoted';
@@ -193,8 +194,8 @@ export class Orders implements Director {
       this.#instances = order.instances;
     }
     try {
-      // Allow monitor, stop and demote even if Pacemaker and pgcm use different names for this node. A failed monitor
-      // or demote leads to a stop, and a failed stop makes Pacemaker fence the node.
+      // Allow monitor, stop and demote even if Pacemaker and pgcm use different names for this node. If monitor or
+      // demote failed, Pacemaker would order a stop. If stop failed, Pacemaker would fence the node.
       if (node !== member && !['monitor', 'stop', 'demote'].includes(action)) {
         const text = `Pacemaker calls this node ${node}, and pgcm calls it ${member}: set member-name = "${node}"`;
         throw new PgcmError('usage', text);
@@ -203,8 +204,8 @@ export class Orders implements Director {
         const why = whyUnfit(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
-      // Pacemaker calls its first monitor action after a restart a "probe". Pacemaker loses the promotion scores in a
-      // restart, so pgcm has to send them again.
+      // When Pacemaker restarts, it loses the promotion scores. Its first monitor action is then a "probe". So after a
+      // probe, pgcm sends the score again.
       if (order.isProbe) scores.forget();
       return await this.#carryOut(order, signal);
     } catch (error) {
@@ -224,7 +225,7 @@ export class Orders implements Director {
         break;
       case 'demote':
         // Stopping is enough: the control loop then restarts PostgreSQL as a standby.
-        if (this.#found.value?.state !== 'standby') await this.#stop(true, order, signal);
+        if (this.#lastReport.value?.state !== 'standby') await this.#stop(true, order, signal);
         break;
       case 'promote':
         await this.#promote(signal);
@@ -238,10 +239,10 @@ export class Orders implements Director {
   }
 
   async #start(signal: AbortSignal): Promise<void> {
-    // If `#mayStart` is already set, do not interrupt the control loop: it may be repairing PostgreSQL after a
+    // If `#mayStart` is already set, do not interrupt the control loop. The loop may be repairing PostgreSQL after a
     // demotion.
     if (!this.#mayStart) {
-      await this.#instead(() => {
+      await this.#runExclusively(() => {
         this.#mayStart = true;
         return Promise.resolve();
       });
@@ -256,24 +257,24 @@ export class Orders implements Director {
   async #untilUp(isEnough: () => boolean, signal: AbortSignal): Promise<void> {
     const end = monotonic() + STARTS_WITHIN;
     for (;;) {
-      const { state, problem } = await this.#newest(signal);
+      const { state, problem } = await this.#awaitReport(signal);
       if (state === 'standby' || state === 'primary') return;
       if (problem !== undefined) throw new PgcmError('refused', problem);
       if (isEnough() || monotonic() > end) return;
-      await this.#found.changed(end - monotonic(), signal);
+      await this.#lastReport.changed(end - monotonic(), signal);
     }
   }
 
-  async #newest(signal: AbortSignal): Promise<Report> {
+  async #awaitReport(signal: AbortSignal): Promise<Report> {
     for (;;) {
       signal.throwIfAborted();
-      if (this.#found.value !== undefined) return this.#found.value;
-      await this.#found.changed(undefined, signal);
+      if (this.#lastReport.value !== undefined) return this.#lastReport.value;
+      await this.#lastReport.changed(undefined, signal);
     }
   }
 
   #stop(mayStart: boolean, { parameters }: Order, signal: AbortSignal): Promise<void> {
-    return this.#instead(async () => {
+    return this.#runExclusively(async () => {
       const { server } = this.#parts ?? {};
       this.#mayStart = mayStart;
       const limit = 1_000 * Number(parameters['stop_timeout'] ?? 10);
@@ -289,12 +290,13 @@ export class Orders implements Director {
     const { scores, log } = this.#options;
     try {
       await this.#untilUp(() => false, signal);
-      await this.#instead(async () => {
+      await this.#runExclusively(async () => {
         if (this.#parts === undefined) return;
         // Clients are waiting. To save time, skip `#isPrimary` if the member is already known to be promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
-        // The move counts as planned if the old primary has reported that it stepped down. A dead host reports nothing.
+        // The move counts as planned if the old primary has reported that it stepped down. If its host is dead, there
+        // is no report, and the move counts as unplanned.
         const old = shared.report(shared.trusted?.primary ?? '');
         const isPlanned = old !== undefined && old.state !== 'primary';
         const promoted = await becomePrimary(promotion, isPlanned ? 'planned' : undefined, signal);
@@ -303,12 +305,12 @@ export class Orders implements Director {
           { ...promoted },
           `this member is the primary of timeline ${promoted.timeline}`,
         );
-        // Sending the score does not delay clients, because the address of the new primary is already in etcd.
+        // Clients do not wait for this call, because the address of the new primary is already in etcd.
         await scores.set(primaryScore(promoted.timeline));
       });
     } catch (error) {
-      // Keep this member's score at -INFINITY for a while. Otherwise Pacemaker would try to promote it again.
-      this.#refusedUntil = monotonic() + OTHERS_FIRST;
+      // Keep this member's score at -INFINITY for a while. Otherwise Pacemaker would try this member again.
+      this.#refusedUntil = monotonic() + PROMOTION_BACKOFF;
       // Resend the score even if pgcm has sent the same value before: somebody may have changed it in Pacemaker.
       scores.forget();
       await scores.set('-INFINITY');
@@ -321,7 +323,7 @@ export class Orders implements Director {
    * @throws PgcmError with the code `refused` if this member must not be promoted
    */
   async #isPrimary({ observer, shared }: DirectedParts, signal: AbortSignal): Promise<boolean> {
-    const end = monotonic() + REPLAY;
+    const end = monotonic() + REPLAY_TIMEOUT;
     for (;;) {
       const { view } = await observer.look(signal);
       if (view.isConfirmed) return true;
@@ -336,25 +338,25 @@ export class Orders implements Director {
           : (shared.whyUntrusted ?? 'etcd has no record of who may be promoted');
         throw new PgcmError('refused', `${why}. State of the local PostgreSQL: ${view.local}`);
       }
-      await sleep(LOOK_AGAIN, signal);
+      await sleep(REPLAY_CHECK_INTERVAL, signal);
     }
   }
 
   async #monitor({ parameters }: Order, signal: AbortSignal): Promise<Answer> {
     const limit = Number(parameters['probe_timeout'] ?? 5);
     for (;;) {
-      const report = await this.#newest(signal);
+      const report = await this.#awaitReport(signal);
       this.#rate(report);
       const { unansweredSince } = this.#parts?.observer ?? {};
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      // Answer only when the state is known. Otherwise, after a restart of pgcm, a primary that is slow to respond
-      // would be reported as a standby, and Pacemaker would restart it.
+      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. An
+      // earlier answer would report a slow primary as a standby, and Pacemaker would restart PostgreSQL.
       if (report.isKnown) {
         return answerOf(report, this.#options.member, this.#mayStart, this.#parts?.shared.trusted);
       }
-      await this.#found.changed(undefined, signal);
+      await this.#lastReport.changed(undefined, signal);
     }
   }
 }

@@ -35,7 +35,7 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
   if (!addresses.has(member)) {
     const text =
       `cluster-members does not contain this node, ${member}. It must list all members as NAME=ADDRESS, using their node names ` +
-      'in Pacemaker. If Pacemaker has another name for this node (crm_node --name), set member-name to it';
+      'in Pacemaker. If Pacemaker has another name for this node (crm_node --name), set member-name to that name';
     throw new PgcmError('usage', text);
   }
   const ask = (name: string, signal: AbortSignal): Promise<StandbyData> =>

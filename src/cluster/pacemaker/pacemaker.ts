@@ -39,14 +39,14 @@ const POLL_INTERVAL: Milliseconds = 1_000;
 const CHANGE_TIMEOUT: Milliseconds = 20_000;
 
 /**
- * pgcm reports Pacemaker as busy only if its controller stays busy for this long. The threshold filters out the
- * resource agent's attribute updates. Those take milliseconds, whereas moving the primary takes seconds.
+ * pgcm reports Pacemaker as busy only if its controller stays busy for this long. When the resource agent updates a
+ * node attribute, the controller is busy for only milliseconds. A move of the primary keeps it busy for seconds.
  */
-const BUSY_FOR_A_MOMENT: Milliseconds = 700;
+const BUSY_THRESHOLD: Milliseconds = 700;
 
-const LOOK_AGAIN: Milliseconds = 200;
+const REJOIN_CHECK_INTERVAL: Milliseconds = 200;
 
-/** How long after a promotion Pacemaker may take to notice that the demoted primary is down. */
+/** After a promotion, Pacemaker may need this long to notice that the old primary is down. */
 const SETTLED_WITHIN: Milliseconds = 20_000;
 
 /**
@@ -155,11 +155,10 @@ export class Pacemaker implements ClusterManager {
     const [mon, constraints] = await Promise.all([this.#mon(signal), this.#moves.constraints(signal)]);
     const { current_dc: controller } = mon.summary;
     const topology = topologyOf(mon, this.#resource);
-    // A cluster without a Designated Controller (DC) has no quorum. pgcm reports the missing quorum separately, so
-    // treat the controller as idle.
+    // If the cluster has no designated controller (DC), pgcm already reports that as a missing quorum. Use the state
+    // IDLE, so that pgcm does not also report Pacemaker as busy.
     const name = controller['@present'] ? controller['@name'] : undefined;
-    const state =
-      name === undefined ? IDLE : await settledState(this.#tools, name, BUSY_FOR_A_MOMENT, signal);
+    const state = name === undefined ? IDLE : await settledState(this.#tools, name, BUSY_THRESHOLD, signal);
     const lockFile = mon.failures.length > 0 ? await this.#agent.lockFile(mon, signal) : undefined;
     const situation = {
       mon,
@@ -175,8 +174,8 @@ export class Pacemaker implements ClusterManager {
   /**
    * Restarts the old primary on this node as a standby. The agent ocf:heartbeat:pgsql refuses to start a demoted
    * primary until the agent's lock file is removed. Also, Pacemaker records a failure when its next monitor operation
-   * finds the old primary down. `rejoin` clears that failure with `crm_resource --cleanup`, so it first waits until
-   * Pacemaker shows the old primary as down.
+   * finds the old primary down. So `rejoin` first waits until Pacemaker shows the old primary as down. Then `rejoin`
+   * removes the lock file, and clears the failure with `crm_resource --cleanup`.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);
@@ -195,7 +194,7 @@ export class Pacemaker implements ClusterManager {
       // Pacemaker shows this node as a standby. If there is no lock file, nothing needs to be done. With a lock file,
       // PostgreSQL is in fact down, so wait until Pacemaker notices that.
       if (!(await this.#agent.keepsDown(mon, signal))) return;
-      await sleep(LOOK_AGAIN, signal);
+      await sleep(REJOIN_CHECK_INTERVAL, signal);
     }
   }
 

@@ -21,7 +21,7 @@ export interface Settings {
 
 /**
  * Maps parameters of the Pacemaker resource to the pgcm options that have replaced them. An old Pacemaker configuration
- * can keep such a parameter, as long as its value matches the option.
+ * may still set these parameters, but each value must match the corresponding option.
  */
 const options: Readonly<Record<string, keyof Settings>> = {
   pgdata: 'postgres-data-dir',
@@ -56,10 +56,12 @@ export function whyUnfit(
     const own = settings[option];
     const wanted = typeof own === 'object' ? own : [String(own)];
     if (isSame(value.split(typeof own === 'object' ? /[\s,]+/ : '\n'), wanted)) return [];
-    return [`${name} of the resource is ${value}, but ${option} of pgcm is ${wanted.join(' ') || 'not set'}`];
+    return [
+      `the resource parameter ${name} is ${value}, but the pgcm option ${option} is ${wanted.join(' ') || 'not set'}`,
+    ];
   });
   if (parameters['etcd_user_file'] && settings['etcd-user'] === '') {
-    found.push('the resource has etcd_user_file, but etcd-user of pgcm is not set');
+    found.push('the resource parameter etcd_user_file is set, but the pgcm option etcd-user is not set');
   }
   if (found.length === 0) return undefined;
   return (

@@ -67,12 +67,13 @@ export function primaryScore(timeline: number): number {
   return 1_000 + timeline;
 }
 
-const LIMIT: Milliseconds = 10_000;
+const UPDATE_TIMEOUT: Milliseconds = 10_000;
 
 /**
- * Unchanged values are sent again after this time, because Pacemaker forgets them if it loses contact with the node.
+ * Pacemaker forgets the attributes of a node when it loses contact with that node. So pgcm resends even unchanged
+ * values after this time.
  */
-const REPEAT: Milliseconds = 15_000;
+const RESEND_INTERVAL: Milliseconds = 15_000;
 
 interface Sent {
   readonly value: string;
@@ -82,7 +83,7 @@ interface Sent {
 
 /**
  * Sends this member's promotion score and state to Pacemaker, as node attributes. Each change triggers Pacemaker's
- * scheduler. An unchanged value is resent only once per REPEAT interval.
+ * scheduler. An unchanged value is resent only once per RESEND_INTERVAL.
  */
 export class Scores {
   readonly #log: Log;
@@ -108,8 +109,8 @@ export class Scores {
   }
 
   /**
-   * Forgets what was sent, so that it is sent again. Call this if Pacemaker may have lost the node attributes, for
-   * example after a restart.
+   * Forgets which values were sent, so that the next update sends them again. Call this if Pacemaker may have lost the
+   * node attributes, for example after a restart.
    */
   forget(): void {
     this.#sent.clear();
@@ -119,7 +120,7 @@ export class Scores {
     const { resource } = this;
     const sent = this.#sent.get(name);
     if (resource === undefined) return;
-    if (sent?.value === value && monotonic() - sent.at < REPEAT) return sent.done;
+    if (sent?.value === value && monotonic() - sent.at < RESEND_INTERVAL) return sent.done;
     // Wait for the previous attrd_updater. Otherwise the older value could arrive last.
     const done = (sent?.done ?? Promise.resolve()).then(() => this.#update(name, value));
     this.#sent.set(name, { value, done, at: monotonic() });
@@ -128,7 +129,7 @@ export class Scores {
 
   async #update(name: string, value: string): Promise<void> {
     try {
-      const options = { signal: new AbortController().signal, timeout: LIMIT };
+      const options = { signal: new AbortController().signal, timeout: UPDATE_TIMEOUT };
       // Without the equals sign, attrd_updater would parse -INFINITY as several short options.
       await execOk('attrd_updater', ['--name', name, `--update=${value}`], options);
       this.#problems.settle(name);

@@ -12,7 +12,7 @@ export interface ClusterPollerOptions {
 
 /**
  * How often pgcm reads the list of members, which rarely changes. While the primary is lost, pgcm reads the list more
- * often, because it shows whether a member still holds Patroni's leader lock.
+ * often. The list shows whether a member still holds Patroni's leader lock.
  */
 const LIST_INTERVAL = { calm: 5_000, lost: 1_000 } as const;
 
@@ -26,7 +26,7 @@ const MOVING: { readonly interval: Milliseconds; readonly span: Milliseconds } =
 };
 
 /**
- * After the primary was lost, pgcm polls each member every `interval` ms, for at most `span` ms. With the default
+ * Once the primary is lost, pgcm polls each member every `interval` ms, for at most `span` ms. With the default
  * settings, Patroni may need 45 s to replace the primary.
  */
 const LOST: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
@@ -92,7 +92,7 @@ export class ClusterPoller {
       for (const name of members.names.filter((one) => !asking.has(one))) {
         asking.set(
           name,
-          this.#askForever(name, onAttempt, signal).finally(() => asking.delete(name)),
+          this.#pollMember(name, onAttempt, signal).finally(() => asking.delete(name)),
         );
       }
       const interval = this.#lostAt === undefined ? LIST_INTERVAL.calm : LIST_INTERVAL.lost;
@@ -102,7 +102,7 @@ export class ClusterPoller {
   }
 
   /** Polls this member until it disappears from Patroni's member list. */
-  async #askForever(
+  async #pollMember(
     name: string,
     onAttempt: (attempt: ViewAttempt) => void,
     signal: AbortSignal,
@@ -128,15 +128,15 @@ export class ClusterPoller {
     try {
       const seen = members.view();
       if (seen === undefined) return;
-      this.#note(seen.view.topology.primary.kind === 'one');
+      this.#trackPrimary(seen.view.topology.primary.kind === 'one');
       onAttempt({ ...seen, kind: 'seen' });
     } catch (error) {
-      this.#note(false);
+      this.#trackPrimary(false);
       onAttempt({ began: monotonic(), kind: 'failed', error });
     }
   }
 
-  #note(isFound: boolean): void {
+  #trackPrimary(isFound: boolean): void {
     if (isFound) {
       this.#hadPrimary = true;
       this.#lostAt = undefined;

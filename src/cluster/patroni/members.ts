@@ -41,14 +41,14 @@ export class Members {
    */
   readonly #urls: readonly string[];
   /**
-   * Limits pgcm to one request at a time per member. Patroni 3 shares one PostgreSQL connection between its REST API
-   * and its own work, so concurrent requests could hold up that work.
+   * Limits pgcm to one request at a time per member. Patroni 3 uses a single PostgreSQL connection, both for its REST
+   * API and for managing PostgreSQL. Concurrent requests could delay that management.
    */
   readonly #questions = new SharedQuestions();
-  readonly #news = new Map<string, News>();
+  readonly #answers = new Map<string, News>();
   readonly #hosts = new Addresses(resolve);
   #known: { readonly cluster: Cluster; readonly settings: Settings } | undefined;
-  #located: ClusterView['addresses'] = new Map();
+  #addresses: ClusterView['addresses'] = new Map();
   /** Recent samples of the primary's WAL position, oldest first. */
   #positions: readonly WalPosition[] = [];
 
@@ -75,15 +75,15 @@ export class Members {
    * first one.
    */
   get primary(): string | undefined {
-    return this.names.find((name) => isPrimary(this.#news.get(name)));
+    return this.names.find((name) => isPrimary(this.#answers.get(name)));
   }
 
   get news(): ReadonlyMap<string, News> {
-    return this.#news;
+    return this.#answers;
   }
 
   newsOf(member: string): News | undefined {
-    return this.#news.get(member);
+    return this.#answers.get(member);
   }
 
   /** Reads the list of members, and the settings of the cluster. */
@@ -96,9 +96,9 @@ export class Members {
     ]);
     this.#known = { cluster, settings };
     const names = cluster.members.map(({ name }) => name);
-    for (const gone of [...this.#news.keys()].filter((name) => !names.includes(name)))
-      this.#news.delete(gone);
-    this.#located = await this.#locate(cluster.members, signal);
+    for (const gone of [...this.#answers.keys()].filter((name) => !names.includes(name)))
+      this.#answers.delete(gone);
+    this.#addresses = await this.#locate(cluster.members, signal);
   }
 
   /** Refreshes the member list and the status of each member. @throws PgcmError if the list cannot be read */
@@ -109,11 +109,11 @@ export class Members {
   }
 
   /**
-   * Asks a member whether it is the primary. If a request to this member has just timed out, the method returns that
-   * failure instead, so that a hanging member does not delay every check. Never throws.
+   * Asks a member whether it is the primary. If the previous request to this member has just timed out, returns that
+   * timeout without asking again. Otherwise a hanging member would delay every check. Never throws.
    */
   async ask(member: string, signal: AbortSignal): Promise<News> {
-    const last = this.#news.get(member);
+    const last = this.#answers.get(member);
     const isHanging = last?.kind === 'silent' && hasCode(last.error, 'timed-out');
     return isHanging && monotonic() - last.began < 3 * this.#rest.timeout
       ? last
@@ -123,8 +123,8 @@ export class Members {
   /** Like `ask`, but sends a request even if the previous one has just timed out. */
   async askAnew(member: string, signal: AbortSignal): Promise<News> {
     try {
-      // `signal` may live as long as the daemon. SharedQuestions never removes its abort listener, so passing `signal`
-      // to it would leak memory. Pass a short-lived signal instead.
+      // `signal` may live as long as the daemon. SharedQuestions adds an abort listener to the signal that it gets, and
+      // never removes the listener. To avoid a memory leak, pass a short-lived signal instead.
       return await runWithDeadline(`asking Patroni on ${member}`, 2 * this.#rest.timeout, signal, (on) =>
         this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );
@@ -140,12 +140,12 @@ export class Members {
       (error: unknown): News => ({ kind: 'silent', began, error }),
     );
     if (signal.aborted || !this.names.includes(member)) return news;
-    this.#news.set(member, news);
-    if (isPrimary(news)) this.#remember(member, began, statusOf(news)?.xlog?.location);
+    this.#answers.set(member, news);
+    if (isPrimary(news)) this.#sampleWal(member, began, statusOf(news)?.xlog?.location);
     return news;
   }
 
-  #remember(member: string, at: Milliseconds, position: number | undefined): void {
+  #sampleWal(member: string, at: Milliseconds, position: number | undefined): void {
     const last = this.#positions.at(-1);
     if (position === undefined || (last?.member === member && at - last.at < WAL_SAMPLES.every)) return;
     const known = this.#positions.filter((one) => one.member === member && at - one.at <= WAL_SAMPLES.span);
@@ -184,9 +184,11 @@ export class Members {
     return this.#listed(member)?.port ?? 5_432;
   }
 
-  /** Returns the member's timeline, or 0 if it is unknown. For a standby, Patroni 3 reports it only in GET /cluster. */
+  /**
+   * Returns the member's timeline, or 0 if it is unknown. Patroni 3 reports a standby's timeline only in GET /cluster.
+   */
   timelineOf(member: string): number {
-    return statusOf(this.#news.get(member))?.timeline ?? this.#listed(member)?.timeline ?? 0;
+    return statusOf(this.#answers.get(member))?.timeline ?? this.#listed(member)?.timeline ?? 0;
   }
 
   #listed(member: string): Listed | undefined {
@@ -202,17 +204,17 @@ export class Members {
     const known = this.#known;
     if (known === undefined) return undefined;
     if (this.primary === undefined) {
-      if (!this.names.every((name) => this.#news.has(name))) return undefined;
-      const why = whyLeaderIsSilent(known.cluster, this.#news);
+      if (!this.names.every((name) => this.#answers.has(name))) return undefined;
+      const why = whyLeaderIsSilent(known.cluster, this.#answers);
       if (why !== undefined) throw new PgcmError('unavailable', why);
     }
-    const topology = topologyOf({ ...known, news: this.#news });
+    const topology = topologyOf({ ...known, news: this.#answers });
     const { primary } = topology;
-    // With exactly one primary, the view is as old as that primary's answer. Otherwise it is as old as the oldest
-    // answer.
-    const decisive = primary.kind === 'one' ? [this.#news.get(primary.name)] : [...this.#news.values()];
+    // If there is exactly one primary, the view gets the timestamp of that primary's answer. Otherwise the view gets
+    // the timestamp of the oldest answer.
+    const decisive = primary.kind === 'one' ? [this.#answers.get(primary.name)] : [...this.#answers.values()];
     const began = Math.min(...decisive.map((news) => news?.began ?? 0));
-    return { began, view: { topology, addresses: this.#located } };
+    return { began, view: { topology, addresses: this.#addresses } };
   }
 
   /**
@@ -285,9 +287,9 @@ function addressOf(member: string, host: string): Address | PgcmError {
 }
 
 /**
- * Finds the IP address of a host name. Debian maps a host's own name to 127.0.1.1, which clients on other hosts cannot
- * use, so loopback addresses are skipped. The remaining addresses are sorted, so that every `pgcm supervise` chooses
- * the same one.
+ * Finds the IP address of a host name. Skips loopback addresses, because clients on other hosts cannot use them.
+ * (Debian maps a host's own name to 127.0.1.1.) The remaining addresses are sorted, so that every `pgcm supervise`
+ * chooses the same one.
  */
 async function resolve(host: string, signal: AbortSignal): Promise<Address> {
   const found = await runWithDeadline(`looking up ${host}`, LOOKUP_TIMEOUT, signal, () =>

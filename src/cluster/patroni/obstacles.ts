@@ -51,8 +51,8 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
 }
 
 /**
- * Reports an obstacle after `patronictl pause`. A paused Patroni refuses scheduled switchovers, and pgcm always uses a
- * scheduled switchover, with a start time in the immediate future.
+ * Reports an obstacle if Patroni is paused (`patronictl pause`). A paused Patroni refuses scheduled switchovers. pgcm
+ * needs them, because it schedules each switchover to start a moment later.
  */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;
@@ -63,7 +63,7 @@ function* paused({ pause }: Cluster): Generator<Obstacle> {
   };
 }
 
-/** Reports an obstacle if a switchover is already scheduled. Patroni stores only one such request. */
+/** Reports an obstacle if a switchover is already scheduled. Patroni can store only one scheduled switchover. */
 function* scheduled({ scheduled_switchover: found }: Cluster): Generator<Obstacle> {
   if (found === undefined) return;
   const { at = 'an unknown time', to = 'any member' } = found;

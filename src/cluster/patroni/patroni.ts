@@ -36,7 +36,10 @@ export interface PatroniConfig {
   readonly 'patroni-timeout': Milliseconds;
 }
 
-/** State shared by the `Patroni` objects: `create()` returns one for the cluster, and `remote.on()` one per member. */
+/**
+ * The state that all `Patroni` objects share. `create()` returns the object for the whole cluster. `remote.on()`
+ * returns an object for a single member.
+ */
 interface Shared {
   readonly config: PatroniConfig;
   readonly tls: (signal: AbortSignal) => Promise<Certificates | undefined>;
@@ -146,8 +149,8 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * Patroni itself starts an old primary as a standby. So this call only checks that Patroni no longer shows this
-   * member as the primary.
+   * Patroni restarts an old primary as a standby, without help from pgcm. So this call only checks that Patroni no
+   * longer shows this member as the primary.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const { members } = this.#shared;
@@ -169,7 +172,7 @@ export class Patroni implements ClusterManager {
 
   async #probe(member: string, signal: AbortSignal): Promise<Probe> {
     const news = await this.#shared.members.ask(member, signal);
-    const { role, timeline = 0 } = runningOf(member, news);
+    const { role, timeline = 0 } = requireRunning(member, news);
     return { inRecovery: isStandby(role), timeline, takesWrites: isPrimary(news) };
   }
 
@@ -181,7 +184,7 @@ export class Patroni implements ClusterManager {
       members.ask(member, signal),
       ...others.map((name) => members.ask(name, signal)),
     ]);
-    const status = runningOf(member, own);
+    const status = requireRunning(member, own);
     const { database_system_identifier: systemIdentifier, replication = [] } = status;
     if (systemIdentifier === undefined) {
       throw new PgcmError(
@@ -199,8 +202,8 @@ export class Patroni implements ClusterManager {
   }
 
   /**
-   * Whether the member is a streaming standby. Patroni 3.0.2 does not report `replication_state`, so the fallback is to
-   * look for the standby among the walsenders of all members.
+   * Whether the member is a streaming standby. Patroni 3.0.2 does not report `replication_state`. If this field is
+   * missing, pgcm checks whether any member has a walsender that streams to this standby.
    */
   #isReceiving(member: string, { role, replication_state: state }: MemberStatus): boolean {
     if (!isStandby(role)) return false;
@@ -216,8 +219,8 @@ export class Patroni implements ClusterManager {
     const isMember = members.names.includes(name);
     return {
       name,
-      // pgcm identifies a member by its application_name, which Patroni sets. The address of a member is left out,
-      // because a member can use one address for replication and another for its clients.
+      // pgcm identifies a member by its application_name, which Patroni sets. pgcm does not use the address of a
+      // member, because the member may have one address for replication and another for its clients.
       address: isMember ? undefined : address,
       state,
       syncState:
@@ -231,7 +234,7 @@ export class Patroni implements ClusterManager {
 type Sender = NonNullable<MemberStatus['replication']>[number];
 
 /** Returns the member's status. Throws if Patroni did not answer, or if PostgreSQL is not running there. */
-function runningOf(member: string, news: News): MemberStatus {
+function requireRunning(member: string, news: News): MemberStatus {
   if (news.kind === 'silent') throw news.error;
   const { status } = news;
   if (status.xlog !== undefined) return status;

@@ -53,7 +53,8 @@ export class Rest {
 
   /**
    * Sends a request that changes something. Patroni may require a password for such a request.
-   * @throws PgcmError with the same codes as `get()`, or with `refused` (an http URL, although `isEncrypted` is set)
+   * @throws PgcmError with the same codes as `get()`. The code is `refused` if the password would be sent over http
+   * although `isEncrypted` is set.
    */
   change(
     method: 'POST' | 'DELETE',

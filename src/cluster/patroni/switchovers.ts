@@ -15,36 +15,33 @@ export interface SwitchoverParts {
   readonly onMove: (members: readonly string[]) => void;
 }
 
-/**
- * How long the future primary (the target) may take to receive and replay what the primary has written. Clients wait
- * during this time.
- */
-const CATCH_UP: Milliseconds = 5_000;
-const LOOK_AGAIN: Milliseconds = 20;
+/** How long the target (the future primary) may take to catch up with the primary. Clients wait during this time. */
+const CATCH_UP_TIMEOUT: Milliseconds = 5_000;
+const POLL_INTERVAL: Milliseconds = 20;
 
 /** The timeout for one HTTP request. Usually Patroni answers immediately, but a busy host may need longer. */
-const ANSWER: Milliseconds = 5_000;
+const REQUEST_TIMEOUT: Milliseconds = 5_000;
 
 /**
- * How long Patroni may take to either start shutting down the old primary or drop the switchover request. Patroni
- * decides in the next cycle of its HA loop, and runs a checkpoint before it stops the old primary.
+ * How long pgcm waits for Patroni to decide on a switchover request. Patroni either drops the request, or begins to
+ * stop the old primary. Patroni decides in the next cycle of its HA loop, and runs a checkpoint before the stop.
  */
-const DECISION: Milliseconds = 15_000;
+const DECISION_TIMEOUT: Milliseconds = 15_000;
 
-/** The first attempt schedules the switchover this far in the future. Patroni refuses times in the past. */
-const SOON: Milliseconds = 50;
+/** How far in the future pgcm schedules a switchover on the first attempt. Patroni refuses a time in the past. */
+const FIRST_LEAD_TIME: Milliseconds = 50;
 
-/** A switchover that Patroni has accepted may take this long to appear in GET /cluster. */
-const SHOWN: Milliseconds = 1_000;
+/** After Patroni accepts a switchover request, the request may take this long to appear in GET /cluster. */
+const MAX_LISTING_DELAY: Milliseconds = 1_000;
 
-/** If a switchover is scheduled for more than a minute from now, an administrator has requested it, not pgcm. */
-const A_MINUTE: Milliseconds = 60_000;
+/** pgcm never schedules a switchover further ahead than this. So a later switchover comes from an administrator. */
+const MAX_LEAD_TIME: Milliseconds = 60_000;
 
 /**
- * Requests switchovers through POST /switchover. Instead of asking for an immediate switchover, pgcm schedules it a few
- * milliseconds ahead. Patroni lists scheduled requests in GET /cluster, so `pgcm supervise` does not have to keep track
- * of them. Patroni deletes the request when a new primary is chosen, or when the old primary cannot begin the
- * switchover.
+ * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds ahead, instead of
+ * asking for an immediate one. Patroni lists scheduled requests in GET /cluster, so `pgcm supervise` does not have to
+ * remember them. Patroni deletes a request once a new primary is chosen. Patroni also deletes the request if the old
+ * primary cannot begin the switchover.
  */
 export class Switchovers {
   readonly #parts: SwitchoverParts;
@@ -75,15 +72,16 @@ export class Switchovers {
   }
 
   /**
-   * Waits until the target has replayed everything that the primary had written when this call began. Clients are
-   * paused, so even an asynchronous standby loses no commit. pgcm has to do the waiting, because Patroni would promote
-   * the target even if it were far behind.
-   * @throws PgcmError with the code `refused` (the target did not catch up in time) or `no-primary` (`leader` is no
-   * longer the primary, for example because another `pgcm supervise` has run a switchover)
+   * Waits until the target has replayed all WAL that the primary had written at the start of this call. Clients are
+   * paused, so no commit is lost, even if the target is an asynchronous standby. Without this wait, Patroni would
+   * promote the target even if it were far behind.
+   * @throws PgcmError with the code `refused` if the target does not catch up in time
+   * @throws PgcmError with the code `no-primary` if `leader` is no longer the primary. For example, another `pgcm
+   * supervise` may have run a switchover.
    */
   async #catchUp(leader: string, target: string, signal: AbortSignal): Promise<void> {
     const { members } = this.#parts;
-    const end = monotonic() + CATCH_UP;
+    const end = monotonic() + CATCH_UP_TIMEOUT;
     let goal: number | undefined;
     for (;;) {
       const [ofLeader, ofTarget] = await Promise.all([
@@ -102,20 +100,21 @@ export class Switchovers {
         const left =
           goal === undefined || replayed === undefined ? 'an unknown amount' : `${goal - replayed} bytes`;
         const state = isStreaming ? '' : `, and does not stream from ${leader}`;
-        const text = `after ${formatDuration(CATCH_UP)}, ${target} still has to replay ${left} of WAL${state}. So the primary was not moved`;
+        const text = `after ${formatDuration(CATCH_UP_TIMEOUT)}, ${target} still has to replay ${left} of WAL${state}. So the primary was not moved`;
         throw new PgcmError('refused', text);
       }
-      await sleep(LOOK_AGAIN, signal);
+      await sleep(POLL_INTERVAL, signal);
     }
   }
 
   /**
-   * Sends the switchover request directly to the leader (the current primary). If another member received it, the
-   * leader would not act immediately.
+   * Sends the switchover request directly to the leader (the current primary). If pgcm sent the request to another
+   * member, the leader would not act immediately.
    *
-   * The leader refuses a scheduled time in the past, so pgcm corrects for clock skew. It reads the leader's clock from
-   * the HTTP Date header. This header has only whole seconds, so pgcm assumes the smallest skew that fits. If the
-   * leader still refuses, pgcm retries with a later time.
+   * The leader refuses a scheduled time in the past, so pgcm corrects for clock skew. pgcm reads the leader's clock
+   * from the HTTP Date header, which has only whole seconds. If the local time is within that second, pgcm assumes no
+   * skew. Otherwise, pgcm uses the nearer end of that second as the leader's time. If the leader still refuses, pgcm
+   * retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -124,14 +123,14 @@ export class Switchovers {
     const now = Date.now();
     const ahead = date > 0 ? Math.min(Math.max(now, date), date + 999) - now : 0;
     // Each attempt chooses a time further in the future, because a busy host may be slow to handle the request.
-    for (let soon = SOON; ; soon *= 2) {
+    for (let soon = FIRST_LEAD_TIME; ; soon *= 2) {
       const at = Date.now() + ahead + soon;
       const body = { leader, candidate, scheduled_at: new Date(at).toISOString() };
       const answer = await this.#change('POST', leader, body, never).catch((cause: unknown) => {
         throw inDoubt(describeError(cause), cause);
       });
       if (answer.status === 202) return;
-      if (answer.status === 422 && soon < ANSWER) continue;
+      if (answer.status === 422 && soon < REQUEST_TIMEOUT) continue;
       const said = `${leader} answered with status ${answer.status}: ${answer.body.trim().slice(0, 300) || 'no reason given'}`;
       throw [400, 401, 403, 412, 422].includes(answer.status)
         ? new PgcmError('refused', `Patroni refuses the switchover: ${said}`)
@@ -140,23 +139,24 @@ export class Switchovers {
   }
 
   /**
-   * Waits until the leader begins to shut down PostgreSQL. Throws a PgcmError with the code `refused` if the leader
-   * drops the request, or `in-doubt` if it does not decide in time.
+   * Waits until the leader begins to shut down PostgreSQL.
+   * @throws PgcmError with the code `refused` if the leader drops the switchover request
+   * @throws PgcmError with the code `in-doubt` if the leader does not decide in time
    */
   async #untilStopping(leader: string, signal: AbortSignal): Promise<void> {
     const began = monotonic();
-    while (!signal.aborted && monotonic() - began < DECISION) {
+    while (!signal.aborted && monotonic() - began < DECISION_TIMEOUT) {
       // First check whether the request is still pending, and then whether the leader is still the primary. If Patroni
       // begins the switchover between the two checks, the second check shows that the leader is stopping.
       const isPending = await this.#isPending(leader, signal).catch(() => true);
       const news = await this.#parts.members.ask(leader, signal);
       // A missing answer proves nothing: the host might just be busy.
       if (news.kind === 'answered' && !isPrimary(news)) return;
-      if (!isPending && isPrimary(news) && monotonic() - began > SHOWN) {
+      if (!isPending && isPrimary(news) && monotonic() - began > MAX_LISTING_DELAY) {
         const text = `Patroni did not begin the switchover: the log of Patroni on ${leader} shows the reason`;
         throw new PgcmError('refused', text);
       }
-      await sleep(LOOK_AGAIN, signal);
+      await sleep(POLL_INTERVAL, signal);
     }
     throw inDoubt(`${leader} has not begun to stop PostgreSQL`);
   }
@@ -164,14 +164,14 @@ export class Switchovers {
   /**
    * Waits until the cluster has a primary and no switchover is pending.
    *
-   * pgcm never deletes a scheduled switchover. Patroni accepts the deletion even if it is already about to stop the
-   * primary. The switchover would then look cancelled, but the primary would still stop. So this call waits until
-   * Patroni has either run or dropped the switchover, which does not take long.
+   * pgcm never deletes a scheduled switchover. Patroni would accept the deletion even just before stopping the primary.
+   * The switchover would then look cancelled, but the primary would still stop. So this call waits until Patroni has
+   * either run or dropped the switchover. The wait is short.
    * @throws PgcmError with the code `conflict` if Patroni has not decided in time
    */
   async untilDecided(signal: AbortSignal): Promise<void> {
     const { members } = this.#parts;
-    const end = monotonic() + DECISION;
+    const end = monotonic() + DECISION_TIMEOUT;
     for (;;) {
       await members.askAll(signal);
       const { primary } = members;
@@ -183,32 +183,35 @@ export class Switchovers {
           retryable: true,
         });
       }
-      if ((await sleep(LOOK_AGAIN, signal)) === 'aborted')
+      if ((await sleep(POLL_INTERVAL, signal)) === 'aborted')
         throw abortError(signal, 'waiting for a Patroni switchover');
     }
   }
 
   /**
-   * Whether a scheduled switchover away from this primary is due within a minute. pgcm asks the primary itself, because
-   * the primary is the first member that shows a new request.
+   * Whether Patroni has a request to replace `primary` that is due within a minute. pgcm asks the Patroni on `primary`,
+   * because a new request appears there first.
    */
   async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {
     const { rest, members } = this.#parts;
     const url = `${members.urlOf(primary)}/cluster`;
     const { scheduled_switchover: found } = parseCluster((await rest.get(url, signal)).body, url);
     if (found === undefined || (found.from !== undefined && found.from !== primary)) return false;
-    const isLater = Date.parse(found.at ?? '') > Date.now() + A_MINUTE;
+    const isLater = Date.parse(found.at ?? '') > Date.now() + MAX_LEAD_TIME;
     return !isLater;
   }
 
-  /** Sends an empty request, which changes nothing. The answer shows whether this host may request a switchover. */
+  /**
+   * Sends an empty POST /switchover, which changes nothing. The answer shows whether Patroni allows this host to
+   * request a switchover.
+   */
   tryAccess(leader: string, signal: AbortSignal): Promise<Answer> {
     return this.#change('POST', leader, {}, signal);
   }
 
   #change(method: 'POST', leader: string, body: object, signal: AbortSignal): Promise<Answer> {
     const { rest, members } = this.#parts;
-    return rest.change(method, `${members.urlOf(leader)}/switchover`, body, ANSWER, signal);
+    return rest.change(method, `${members.urlOf(leader)}/switchover`, body, REQUEST_TIMEOUT, signal);
   }
 }
 

@@ -25,10 +25,10 @@ export interface Known {
 }
 
 /** The default of Patroni's setting ttl. */
-const TTL: Milliseconds = 30_000;
+const DEFAULT_TTL: Milliseconds = 30_000;
 
 /** An upper estimate of the time that a standby needs to notice the expired leader lock and become the primary. */
-const PROMOTION: Milliseconds = 15_000;
+const PROMOTION_TIME: Milliseconds = 15_000;
 
 export function isSynchronous({ synchronous_mode: mode }: Settings): boolean {
   return mode !== undefined && mode !== false && !/^(false|off|no|0)$/i.test(String(mode));
@@ -45,13 +45,13 @@ export function topologyOf({ cluster, settings, news }: Known): Topology {
     data:
       systemIdentifier === undefined || timeline === undefined ? undefined : { systemIdentifier, timeline },
     asyncTargets: !isSynchronous(settings),
-    replacedWithin: (settings.ttl === undefined ? TTL : settings.ttl * 1_000) + PROMOTION,
+    replacedWithin: (settings.ttl === undefined ? DEFAULT_TTL : settings.ttl * 1_000) + PROMOTION_TIME,
   };
 }
 
 /**
- * Whether the member accepts writes. Patroni's status is reliable for this: the state changes to `stopping` before
- * PostgreSQL stops, and the role stays `replica` until a promotion is complete.
+ * Whether the member accepts writes. pgcm can rely on Patroni's status here. Patroni sets the state to `stopping`
+ * before PostgreSQL stops. During a promotion, Patroni reports the role `replica` until the promotion is complete.
  */
 export function isPrimary(news: News | undefined): boolean {
   if (news?.kind !== 'answered' || !news.leads) return false;
@@ -66,8 +66,8 @@ export function statusOf(news: News | undefined): MemberStatus | undefined {
 function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): PrimaryFinding {
   const timelineOf = (name: string): number => statusOf(news.get(name))?.timeline ?? 0;
   const claims = members.map(({ name }) => name).filter((name) => isPrimary(news.get(name)));
-  // An old primary that was frozen may still report for a moment that it is the primary. So only the newest timeline
-  // counts.
+  // When an old primary resumes after a freeze, it may briefly report that it is still the primary. So pgcm ignores a
+  // primary if another primary has a newer timeline.
   const newest = Math.max(...claims.map(timelineOf));
   const names = claims.filter((name) => timelineOf(name) === newest);
   const [first, second] = names;
@@ -85,8 +85,8 @@ function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): Pri
 }
 
 /**
- * Returns a message if Patroni's leader does not answer. In this case, pgcm cannot find out whether there is a primary:
- * the leader may be running, and merely unreachable from this host.
+ * Returns a message if Patroni's leader does not answer. In this case, pgcm cannot find out whether there is a primary.
+ * The leader may still be running, even though this host cannot reach it.
  */
 export function whyLeaderIsSilent(
   { members }: Pick<Cluster, 'members'>,
@@ -144,7 +144,10 @@ export function lagOf(
   return received === undefined || written === undefined ? undefined : Math.max(0, written - received);
 }
 
-/** Says which tag forbids promoting the member. The tag nofailover, if present, overrides failover_priority. */
+/**
+ * Says which Patroni tag forbids the promotion of the member. If the tag `nofailover` is set, whether to true or to
+ * false, the tag `failover_priority` is ignored.
+ */
 function whyBarred({ nofailover, failover_priority: priority }: Record<string, unknown>): string | undefined {
   if (isOn(nofailover)) return 'this member has the tag nofailover';
   const isExcluded = nofailover === undefined && priority !== undefined && !(Number(priority) > 0);

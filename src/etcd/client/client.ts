@@ -82,10 +82,10 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
 }
 
 /**
- * The etcd client that src/etcd/stores/ uses. Every call has a deadline. In this file, a "member" is an etcd server. If
- * one does not answer, the client tries another. However, a write that is not safe to retry is sent only once, and
- * fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`, `timed-out`, `aborted`
- * or `in-doubt`.
+ * The etcd client for the code in src/etcd/stores/. In this file, a "member" is an etcd server. Every call has a
+ * deadline. If a member does not answer, the client tries another member. However, a write that is not safe to retry is
+ * sent only once, and fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`,
+ * `timed-out`, `aborted` or `in-doubt`.
  */
 export class Etcd {
   readonly timeout: Milliseconds;
@@ -156,8 +156,8 @@ export class Etcd {
 
   /**
    * Like `txn()`, but only for transactions that are safe to apply twice. If an answer is lost, the transaction is
-   * retried, so this call never fails with `in-doubt`. `succeeded` can be false although an earlier attempt of the same
-   * call was applied.
+   * retried, so this call never fails with `in-doubt`. `succeeded` describes only the last attempt. It can be false
+   * even if etcd applied an earlier attempt.
    */
   async repeatableTxn(txn: Txn, signal: AbortSignal): Promise<{ succeeded: boolean; revision: Revision }> {
     return this.#members.repeatable(describe(txn), signal, (member, limits) =>
@@ -177,7 +177,7 @@ export class Etcd {
         const granted = await client.leaseGrant({ ID: id.toString(), TTL: ttl });
         return { id, ttl: Number(granted.TTL) };
       } catch (error) {
-        if (said(error, 'lease already exists')) return { id, ttl };
+        if (failedWith(error, 'lease already exists')) return { id, ttl };
         throw error;
       }
     });
@@ -204,7 +204,7 @@ export class Etcd {
           term: BigInt(header.raft_term),
         };
       } catch (error) {
-        if (said(error, 'requested lease not found')) return undefined;
+        if (failedWith(error, 'requested lease not found')) return undefined;
         throw error;
       }
     });
@@ -216,14 +216,14 @@ export class Etcd {
       try {
         await new LeaseClient(member.within(limits)).leaseRevoke({ ID: id.toString() });
       } catch (error) {
-        if (!said(error, 'requested lease not found')) throw error;
+        if (!failedWith(error, 'requested lease not found')) throw error;
       }
     });
   }
 
   /**
-   * Watches keys, beginning at revision `from`, on the member that the client currently uses. If you can, use `follow`
-   * (watch.ts) instead, which also handles failures.
+   * Watches keys, beginning at revision `from`. The watch runs on the member that the client currently uses. Prefer
+   * `follow` (watch.ts), because `follow` also recovers from failures.
    * @throws MemberFailure in the same cases as `openWatch()`
    */
   watch(
@@ -238,7 +238,7 @@ export class Etcd {
   }
 
   /**
-   * Calls `listener` when the client switches to another member. The caller should then open its watches on that
+   * Calls `listener` when the client switches to another member. The caller should then reopen its watches on the new
    * member.
    * @returns a function that removes the listener
    */
@@ -248,8 +248,8 @@ export class Etcd {
 
   /**
    * Discovers new etcd members, and then chooses the member for the next calls. The member on this host is the best
-   * choice. The member on the primary's host is the last choice, because it would fail together with the primary, just
-   * when pgcm needs etcd for the failover.
+   * choice. The member on the host of the PostgreSQL primary is the last choice. If that host fails, its etcd member is
+   * lost just when pgcm needs etcd for the failover.
    */
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
     await this.#members.update(signal, async (member, limits) => {
@@ -267,8 +267,8 @@ export class Etcd {
   async leadElsewhere(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
-    // A member answers this call even without quorum. So do not use `repeatable`, which would mistake the answer for
-    // proof that etcd works.
+    // Do not use `repeatable` here, because it treats any successful answer as proof that etcd works. A member answers
+    // this call even without quorum.
     return leadElsewhere(current, { signal, timeout: this.timeout });
   }
 
@@ -277,7 +277,10 @@ export class Etcd {
     return this.#members.silent((member) => answers(member, { signal, timeout }));
   }
 
-  /** Calls a function of etcd's API for which this class has no method. The call must be safe to retry. */
+  /**
+   * Sends any request of etcd's API. Use it if this class has no method for the request. The request must be safe to
+   * retry.
+   */
   call<T>({ service, method, request, what, byLeader = false }: EtcdCall, signal: AbortSignal): Promise<T> {
     return this.#members.repeatable(what, signal, async (member, limits) => {
       if (byLeader) await requireLeader(member, limits);
@@ -285,7 +288,7 @@ export class Etcd {
     });
   }
 
-  /** When etcd last answered a call, for instance the renewal of a lease. Undefined until the first answer. */
+  /** The time of etcd's last answer to any call, including lease renewals. Undefined until the first answer. */
   get heardAt(): Milliseconds | undefined {
     return this.#members.heardAt;
   }
@@ -352,7 +355,7 @@ async function keepAlive(member: Member, id: LeaseId, limits: Limits): Promise<n
       resolve(Number(TTL));
       stream.end();
     });
-    // The stream also reports its own cancellation as an error, so it always needs a listener.
+    // Keep this listener even after the answer has arrived: cancelling the stream also emits an 'error' event.
     stream.on('error', (error) => reject(memberFailure(member.url, error)));
     stream.on('end', () =>
       reject(new MemberFailure('no-answer', member.url, 'etcd closed the stream before it answered')),
@@ -362,13 +365,13 @@ async function keepAlive(member: Member, id: LeaseId, limits: Limits): Promise<n
   });
 }
 
-function said(error: unknown, text: string): boolean {
+function failedWith(error: unknown, text: string): boolean {
   return error instanceof MemberFailure && error.message.includes(text);
 }
 
 /**
- * Returns the key that `txn()` reads to test an etcd member before writing. This key comes from the transaction,
- * because the etcd user might not have access to other keys.
+ * Before `txn()` writes, it may read a key to test that the etcd member answers. This function chooses that key. It
+ * takes a key from the transaction, because the etcd user might not have access to other keys.
  */
 function keyOf({ compare, then }: Txn): string {
   const operation = then[0];

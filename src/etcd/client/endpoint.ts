@@ -51,7 +51,7 @@ function endpointOf(text: string, url: URL, tls: EtcdTls | undefined): Endpoint 
   const address = url.hostname.replace(/^\[|\]$/g, '');
   const credentials = (): grpc.ChannelCredentials =>
     secure ? tlsCredentials(tls, address) : grpc.credentials.createInsecure();
-  // If the certificates are invalid, this call throws now instead of at the first connection.
+  // Call `credentials` once now, so that invalid certificates cause an error before the first connection.
   credentials();
   return {
     url: `${url.protocol}//${hostPort}`,
@@ -71,8 +71,8 @@ function parseUrl(text: string): URL | undefined {
 }
 
 /**
- * Returns the port of an endpoint, 2379 by default. `url.port` is empty even for an explicit :80 (http) or :443
- * (https), so this function also checks the unparsed `text`.
+ * Returns the port of an endpoint, 2379 by default. `url.port` is empty if the URL has no port, but also for :80 with
+ * http and :443 with https. To tell these cases apart, this function checks the unparsed `text`.
  */
 function portOf(text: string, url: URL): string {
   if (url.port !== '') return url.port;
@@ -83,7 +83,7 @@ function tlsCredentials(tls: EtcdTls = {}, host: string): grpc.ChannelCredential
   const { ca, cert, key } = tls;
   const { verify } = tlsHost(host);
   try {
-    // Check the certificates now. gRPC would check them only when it connects, and its message is misleading.
+    // Check the certificates now. gRPC would check them only when it connects, and would report a misleading error.
     createSecureContext({
       ...(ca === undefined ? {} : { ca }),
       ...(cert === undefined ? {} : { cert }),

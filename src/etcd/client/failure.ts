@@ -22,8 +22,11 @@ export class MemberFailure extends Error {
   }
 }
 
-/** etcd's errors for a bad login token: it has expired, etcd was restarted, or authentication was just enabled. */
-const TOKEN = /invalid auth token|user name is empty|revision of auth store is old/;
+/**
+ * Matches etcd's errors for an invalid or missing login token. They occur when the token has expired, etcd was
+ * restarted, or authentication was just enabled.
+ */
+const BAD_TOKEN = /invalid auth token|user name is empty|revision of auth store is old/;
 
 /** gRPC uses these messages for calls that it did not send. */
 const NOT_SENT = /^(No connection established|Channel closed before call started|Name resolution failed)/;
@@ -43,7 +46,7 @@ export function memberFailure(url: string, error: unknown): MemberFailure {
 }
 
 function kindOf({ code, details }: grpc.ServiceError): FailureKind {
-  if (TOKEN.test(details)) return 'bad-token';
+  if (BAD_TOKEN.test(details)) return 'bad-token';
   if (LEARNER.test(details)) return 'not-sent';
   switch (code) {
     case grpc.status.UNAVAILABLE:

@@ -17,11 +17,13 @@ export type GuardedOutcome =
   | { readonly kind: 'guarded' };
 
 /**
- * A key that is written with compare-and-swap: etcd applies a write only if nobody has changed the key since this
- * process last read or wrote it. So if the answer to a write is lost, it is safe to retry the write, even on another
- * etcd member. And if a frozen etcd member forwards a write late, that write cannot overwrite a newer value. Changes by
- * other processes are not protected: on a conflict, this class reads the new revision and retries, which overwrites
- * them. Without such a conflict, a write takes one round trip.
+ * An etcd key that is written with compare-and-swap. etcd applies a write only if nobody has changed the key since this
+ * process last read or wrote it. This has two benefits:
+ * - If the answer to a write is lost, it is safe to retry the write, even on another etcd member.
+ * - If a frozen etcd member forwards a write late, that write cannot overwrite a newer value.
+ *
+ * This class does overwrite changes by other processes: if the comparison fails, it reads the new revision and writes
+ * again. If nobody else has changed the key, a write takes one round trip.
  *
  * The caller must not run two writes concurrently.
  */
@@ -83,7 +85,8 @@ export class GuardedKey {
         return { kind: 'done', revision };
       }
       const kv = await this.read(signal);
-      // Either an earlier attempt was applied, or somebody else wrote the key, or the guard was not true.
+      // The transaction failed for one of three reasons: etcd had already applied an earlier attempt (return 'done'), a
+      // condition in `guard` was false (return 'guarded'), or somebody else wrote the key (retry).
       const now = this.#known;
       if (now !== before && isDone(kv)) return { kind: 'done', revision: kv?.modRevision ?? revision };
       if (now === before) return { kind: 'guarded' };

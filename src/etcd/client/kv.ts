@@ -86,8 +86,9 @@ export class Keyspace {
 }
 
 /**
- * Returns the exclusive upper bound of the keys with this prefix. If there is no such bound, returns a zero byte, which
- * etcd treats as "unbounded" (see etcd's rpc.proto).
+ * Returns the end (exclusive) of the key range that covers all keys with this prefix. A prefix that is empty or has
+ * only 0xff bytes has no such end. The result is then a zero byte, which etcd treats as "unbounded" (see etcd's
+ * rpc.proto).
  */
 function endOfPrefix(prefix: Buffer): Buffer {
   let length = prefix.length;

@@ -3,8 +3,8 @@ import { MemberFailure } from './failure.js';
 import type { Limits, Member } from './member.js';
 
 /**
- * Checks that this etcd member answers. This works even if etcd has no leader. @throws MemberFailure if it does not
- * answer
+ * Checks that this etcd member answers. This works even if etcd has no leader.
+ * @throws MemberFailure if the member does not answer
  */
 export async function answers(member: Member, limits: Limits): Promise<void> {
   await new MaintenanceClient(member.within(limits)).status();

@@ -8,16 +8,16 @@ import type { Etcd, LeaseId } from './client.js';
 export type LeaseCalls = Pick<Etcd, 'name' | 'closed' | 'grantLease' | 'keepAlive' | 'revokeLease'>;
 
 /** The delay before a failed renewal is retried. */
-const RETRY: Milliseconds = 200;
+const RETRY_DELAY: Milliseconds = 200;
 
-/** A lease counts as lost if it was not renewed for this fraction of its time to live. */
-const COUNTED = 0.9;
+/** A lease counts as lost once this fraction of its time to live has passed without a renewal. */
+const USABLE_FRACTION = 0.9;
 
 /**
- * An etcd lease that is renewed until it is released. If renewals keep failing, the AbortSignal `lost` fires before the
- * lease can expire in etcd. To guarantee this, the TTL is counted from when the last successful renewal was sent, not
- * from when etcd answered. A tenth of the TTL is kept as a safety margin. Times are measured on the monotonic clock. If
- * somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
+ * An etcd lease that is renewed until it is released. If renewals keep failing, the signal `lost` is aborted before the
+ * lease can expire in etcd. To guarantee this, the countdown starts when a successful renewal was sent, not when etcd
+ * answered. The countdown also ends a tenth of the TTL early, as a safety margin. Times are measured on the monotonic
+ * clock. If somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -46,15 +46,15 @@ export class Lease {
     this.#etcd = etcd;
     this.id = id;
     this.#ttl = ttl;
-    this.#goodUntil = sentAt + ttl * COUNTED;
+    this.#goodUntil = sentAt + ttl * USABLE_FRACTION;
     this.#arm();
     etcd.closed.addEventListener('abort', this.#onClosed, { once: true });
   }
 
   /**
-   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. Read this property
-   * again before each action that needs the lease: each read checks whether the lease has run out. A timer also checks
-   * this, but can fire late if this process was frozen or busy.
+   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. Read `lost` again
+   * before each action that needs the lease, because this getter checks whether the lease has expired. A timer runs the
+   * same check, but the timer can fire late if this process was frozen or busy.
    */
   get lost(): AbortSignal {
     this.check();
@@ -92,7 +92,7 @@ export class Lease {
       } catch (error) {
         if (signal.aborted) return;
         this.#lastError = describeError(error);
-        delay = RETRY;
+        delay = RETRY_DELAY;
       }
       if (this.lost.aborted) return;
     }
@@ -102,7 +102,7 @@ export class Lease {
     // If the lease already counts as lost, a late answer does not change that.
     this.check();
     if (this.#lost.signal.aborted) return;
-    this.#goodUntil = sentAt + this.#ttl * COUNTED;
+    this.#goodUntil = sentAt + this.#ttl * USABLE_FRACTION;
     this.#lastError = '';
     this.#arm();
   }
@@ -112,7 +112,7 @@ export class Lease {
     this.#timer = setTimeout(
       () => {
         this.check();
-        // Timers use whole milliseconds, so this timer may be a little early.
+        // The timer may fire a little early, because timers use whole milliseconds. In that case, set it again.
         if (!this.#stop.signal.aborted) this.#arm();
       },
       Math.max(0, this.#goodUntil - monotonic()) + 1,
@@ -124,7 +124,7 @@ export class Lease {
     if (this.#stop.signal.aborted || monotonic() < this.#goodUntil) return;
     this.#lose(
       this.#lastError === ''
-        ? `this process did not run for ${formatDuration(Math.round(this.#ttl * COUNTED))}`
+        ? `this process did not run for ${formatDuration(Math.round(this.#ttl * USABLE_FRACTION))}`
         : `etcd has not confirmed its renewal in time: ${this.#lastError}`,
     );
   }

@@ -51,7 +51,7 @@ export class Member {
     this.url = endpoint.url;
     this.#endpoint = endpoint;
     this.#options = options;
-    // Every call listens to this signal, and Node.js warns if there are more than ten listeners.
+    // Remove the listener limit. Every call adds a listener to this signal, and Node.js would warn above ten.
     setMaxListeners(0, this.#closed.signal);
   }
 
@@ -114,8 +114,8 @@ export class Member {
       return await call(metadata);
     } catch (error) {
       if (!(error instanceof MemberFailure)) throw error;
-      // Without a token, etcd uses the name in the client certificate as the user. So if someone turns on
-      // authentication after we have connected, etcd reports "permission denied" instead of a missing token.
+      // If someone turns on authentication after we have connected, we have no token yet. etcd then takes the user name
+      // from the client certificate. So the error is "permission denied", and does not mention the missing token.
       const noToken = this.#options.auth !== undefined && metadata.get('token').length === 0;
       const denied = noToken && error.message.includes('permission denied');
       if (error.kind !== 'bad-token' && !denied) throw error;
@@ -233,8 +233,9 @@ interface ExchangeLimits {
 }
 
 /**
- * Runs a call, and cancels it on a timeout or an abort. Uses its own timers, because gRPC deadlines depend on the wall
- * clock, which can jump. Also, gRPC has no connect timeout, so a connection attempt can hang for two minutes.
+ * Runs a call, and cancels it on a timeout or an abort. This function uses its own timers for two reasons. gRPC
+ * deadlines depend on the wall clock, which can jump. And gRPC has no connect timeout, so a connection attempt can hang
+ * for two minutes.
  *
  * @throws MemberFailure
  */

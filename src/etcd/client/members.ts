@@ -16,7 +16,7 @@ export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
 const ROUND_PAUSE: Milliseconds = 50;
 
 /** An etcd member is assumed to be alive for this long after its last answer. */
-const FRESH: Milliseconds = 500;
+const ASSUME_ALIVE_FOR: Milliseconds = 500;
 
 /** How often pgcm reads etcd's member list. */
 const LIST_INTERVAL: Milliseconds = 60_000;
@@ -61,8 +61,8 @@ export class Members {
   /**
    * Adds new members from etcd's member list. Reads this list at most once a minute.
    *
-   * pgcm uses the list only if it contains the URL that pgcm is connected to. If that URL is missing, pgcm probably
-   * reaches etcd through a proxy or another network, and cannot reach the URLs in the list.
+   * pgcm ignores the list if it lacks the URL that pgcm is connected to. In that case, pgcm probably reaches etcd
+   * through a proxy or another network, so the listed URLs would be unreachable.
    */
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     const current = this.#current;
@@ -119,7 +119,7 @@ export class Members {
     }
   }
 
-  /** Calls `probe` for each member. @returns the URLs of the members for which this call fails */
+  /** Calls `probe` for each member. @returns the URLs of the members for which `probe` fails */
   async silent(probe: (member: Member) => Promise<unknown>): Promise<readonly string[]> {
     const answers = await Promise.all(
       this.#members.map((member) =>
@@ -157,7 +157,7 @@ export class Members {
   ): Promise<T> {
     const end = monotonic() + this.#timeout;
     for (;;) {
-      const member = await this.#alive(what, signal, end, probe);
+      const member = await this.#liveMember(what, signal, end, probe);
       const timeout = Math.max(1, end - monotonic());
       try {
         const value = await call(member, { signal, timeout });
@@ -191,13 +191,13 @@ export class Members {
     for (const member of this.#members) member.close();
   }
 
-  async #alive(
+  async #liveMember(
     what: string,
     signal: AbortSignal,
     end: Milliseconds,
     probe: MemberCall<unknown>,
   ): Promise<Member> {
-    if (this.#current === undefined || monotonic() - this.#answeredAt > FRESH) {
+    if (this.#current === undefined || monotonic() - this.#answeredAt > ASSUME_ALIVE_FOR) {
       await this.#rounds(what, signal, end, probe);
     }
     return this.current;
@@ -221,7 +221,10 @@ export class Members {
     }
   }
 
-  /** Sends the call to one member after another, a short delay apart, until one answers. The first answer wins. */
+  /**
+   * Sends the call to the first member. If that member fails or is slow, sends the call to the next member too, and so
+   * on. The first successful answer wins.
+   */
   #round<T>(signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<Outcome<T>> {
     const order = this.#order();
     const patience = Math.min(500, this.#timeout / (order.length + 1));
@@ -301,7 +304,7 @@ export class Members {
       : kinds.size === 1 && kinds.has('timed-out')
         ? 'timed-out'
         : 'unavailable';
-    return new PgcmError(code, `${tried}: ${this.#said(failures)}`, { cause: failures[0]?.cause });
+    return new PgcmError(code, `${tried}: ${this.#summarise(failures)}`, { cause: failures[0]?.cause });
   }
 
   #writeError(what: string, signal: AbortSignal, failure: MemberFailure): PgcmError {
@@ -325,7 +328,7 @@ export class Members {
   }
 
   /** Returns one message if all members have the same problem. Otherwise returns a message for each member. */
-  #said(failures: readonly MemberFailure[]): string {
+  #summarise(failures: readonly MemberFailure[]): string {
     const texts = new Set(failures.map(({ message }) => message));
     if (texts.size === 1 && failures.length === this.#members.length) return [...texts].join();
     return failures.map(({ url, message }) => `${url}: ${message}`).join('; ');

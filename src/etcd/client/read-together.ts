@@ -1,7 +1,7 @@
 import { describeError } from '../../domain/errors.js';
 import type { Range } from './kv.js';
 
-interface Asked<R> {
+interface PendingRead<R> {
   readonly range: Range;
   readonly resolve: (result: R) => void;
   readonly reject: (error: unknown) => void;
@@ -13,7 +13,7 @@ interface Asked<R> {
  */
 export class ReadTogether<R> {
   readonly #read: (ranges: readonly Range[]) => Promise<readonly R[]>;
-  #asked: Asked<R>[] = [];
+  #asked: PendingRead<R>[] = [];
 
   /** @param read returns one result for each range, in the order of the ranges, all at the same revision */
   constructor(read: (ranges: readonly Range[]) => Promise<readonly R[]>) {

@@ -131,8 +131,9 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // The outcome 'guarded' means that a transaction condition failed. We pass no conditions of our own, so another
-        // process must have created and deleted the key during this write. Retry.
+        // 'guarded' means that the transaction failed, although the key's revision appears unchanged. We pass no
+        // `guard` conditions, so another process must have created the key and deleted it again during this write.
+        // Retry.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);
@@ -182,11 +183,11 @@ export class LeasedRegistration<T> implements Registration<T> {
  * If another process has overwritten the key, we wait this long before writing it again. Without this delay, two
  * processes with the same key would overwrite each other in a tight loop.
  */
-const TAKEN: Backoff = { min: 1_000, max: 10_000 };
+const REWRITE_BACKOFF: Backoff = { min: 1_000, max: 10_000 };
 
 /**
- * Decides whether the key must be written again. It compares our last write with what the watch reports. The watch may
- * report our write before etcd has acknowledged it.
+ * Decides whether the key must be written again, by comparing our last write with what the watch reports. The watch
+ * event for our write can arrive before etcd's reply to that write.
  */
 export class RegisteredKey {
   #written: { readonly text: string; readonly revision: Revision } | undefined;
@@ -226,13 +227,13 @@ export class RegisteredKey {
     this.#written = { text, revision };
   }
 
-  /** @returns how long to wait before writing `text`, or undefined if it is already in etcd */
+  /** @returns how long to wait before writing `text`, or undefined if the key already contains `text` */
   dueIn(text: string, now: Milliseconds): Milliseconds | undefined {
     if (this.#written?.text !== text) return 0;
     if (!this.#isLost()) return undefined;
     if (!this.isTaken) return 0;
     this.#takenSince ??= now;
-    return Math.max(0, this.#takenSince + backoffDelay(this.#timesTaken, TAKEN) - now);
+    return Math.max(0, this.#takenSince + backoffDelay(this.#timesTaken, REWRITE_BACKOFF) - now);
   }
 
   #isLost(): boolean {

@@ -13,8 +13,8 @@ type ServiceClient = new (
 ) => grpc.Client;
 
 /**
- * The client classes for etcd's gRPC services, built from the .proto files in the npm package etcd3. Import only
- * etcd3/lib/rpc.js here: the rest of the package would waste 5 MB of memory in each process.
+ * The client classes for etcd's gRPC services, built from the .proto files in the npm package etcd3. From that package,
+ * import only etcd3/lib/rpc.js. The rest would waste 5 MB of memory in each process.
  */
 const serviceClients = loadServices();
 
@@ -50,7 +50,8 @@ export function channelOptions({ keepAliveTime, keepAliveTimeout }: KeepAlive): 
   return {
     'grpc.keepalive_time_ms': Math.max(keepAliveTime, SHORTEST_KEEP_ALIVE),
     'grpc.keepalive_timeout_ms': keepAliveTimeout,
-    // Each channel has its own connection. A shared connection could still be trying to reach a host that is down.
+    // Give each channel its own connection. Otherwise a new channel could reuse an old connection attempt that still
+    // hangs because the host was down.
     'grpc.use_local_subchannel_pool': 1,
     // Reconnect quickly. By default, gRPC waits up to two minutes between attempts.
     'grpc.initial_reconnect_backoff_ms': 100,

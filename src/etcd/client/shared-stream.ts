@@ -26,20 +26,21 @@ type GrpcStream = Awaited<ReturnType<WatchClient['watch']>>;
 
 /**
  * One gRPC stream that carries all of this client's watches on one etcd member. This causes less load on etcd than one
- * stream per watch. It also needs only one heartbeat: a "progress request", which etcd answers even if no key has
+ * stream per watch. The watches also share one heartbeat: a "progress request", which etcd answers even if no key has
  * changed. When the stream ends, all its watches end.
  *
- * etcd confirms new watches in the order in which they were requested. Each confirmation contains the watch ID.
+ * etcd confirms new watches in the order in which they were requested. This class uses that order to match each
+ * confirmation to its watch. The confirmation contains the watch ID that later events carry.
  */
 export class SharedStream {
   readonly #member: Member;
   readonly #stream: GrpcStream;
-  readonly #life: SignOfLife;
+  readonly #heartbeat: Heartbeat;
   /** Watches that were requested but not confirmed yet. An entry is undefined if its watch has since been removed. */
   readonly #asked: (Watcher | undefined)[] = [];
   readonly #watchers = new Map<string, Watcher>();
   #isUsable = true;
-  #over: MemberFailure | undefined;
+  #endReason: MemberFailure | undefined;
   readonly #onClosed = (): void =>
     this.end(new MemberFailure('aborted', this.#member.url, 'the etcd client was closed'));
 
@@ -51,8 +52,8 @@ export class SharedStream {
   private constructor(member: Member, stream: GrpcStream) {
     this.#member = member;
     this.#stream = stream;
-    this.#life = new SignOfLife(
-      habitOf(member),
+    this.#heartbeat = new Heartbeat(
+      progressSupportOf(member),
       () => stream.write({ progress_request: {} }),
       (text) => this.end(new MemberFailure('timed-out', member.url, text)),
     );
@@ -69,8 +70,8 @@ export class SharedStream {
   }
 
   add(watcher: Watcher): void {
-    if (this.#over !== undefined) {
-      watcher.onEnd(this.#over);
+    if (this.#endReason !== undefined) {
+      watcher.onEnd(this.#endReason);
       return;
     }
     this.#asked.push(watcher);
@@ -79,7 +80,7 @@ export class SharedStream {
 
   /** Removes a watch without calling its `onEnd`. The stream ends when its last watch is removed. */
   remove(watcher: Watcher): void {
-    if (this.#over !== undefined) return;
+    if (this.#endReason !== undefined) return;
     const asked = this.#asked.indexOf(watcher);
     if (asked !== -1) this.#asked[asked] = undefined;
     for (const [id, other] of this.#watchers) {
@@ -95,10 +96,10 @@ export class SharedStream {
 
   /** Ends the stream, and all watches on it. */
   end(why: MemberFailure): void {
-    if (this.#over !== undefined) return;
-    this.#over = why;
+    if (this.#endReason !== undefined) return;
+    this.#endReason = why;
     this.#isUsable = false;
-    this.#life.stop();
+    this.#heartbeat.stop();
     this.#member.closed.removeEventListener('abort', this.#onClosed);
     this.#stream.cancel();
     const all = [...this.#watchers.values(), ...this.#asked];
@@ -106,8 +107,8 @@ export class SharedStream {
   }
 
   #onData(response: IWatchResponse): void {
-    if (this.#over !== undefined) return;
-    this.#life.heard(!response.created && !response.canceled && response.events.length === 0);
+    if (this.#endReason !== undefined) return;
+    this.#heartbeat.heard(!response.created && !response.canceled && response.events.length === 0);
     if (response.created) this.#onCreated(response);
     else if (response.canceled) this.#onCanceled(response);
     else if (response.events.length > 0) this.#watchers.get(response.watch_id)?.onEvents(response.events);
@@ -124,7 +125,7 @@ export class SharedStream {
       this.#watchers.set(response.watch_id, watcher);
       watcher.onCreated(BigInt(response.header.revision));
     }
-    this.#life.start();
+    this.#heartbeat.start();
   }
 
   /**
@@ -145,12 +146,12 @@ export class SharedStream {
   }
 }
 
-const habits = new WeakMap<Member, Habit>();
+const supportByMember = new WeakMap<Member, ProgressSupport>();
 
-function habitOf(member: Member): Habit {
-  const habit = habits.get(member) ?? { answers: 'not-known' };
-  habits.set(member, habit);
-  return habit;
+function progressSupportOf(member: Member): ProgressSupport {
+  const support = supportByMember.get(member) ?? { answers: 'not-known' };
+  supportByMember.set(member, support);
+  return support;
 }
 
 function requiringLeader(caller: Caller): Caller {
@@ -184,20 +185,20 @@ const INTERVAL: Milliseconds = 2_000;
 const TIMEOUT: Milliseconds = 1_500;
 
 /** Whether an etcd member answers progress requests. etcd versions before 3.4 never do. */
-interface Habit {
+interface ProgressSupport {
   answers: 'not-known' | 'yes' | 'never';
 }
 
 /** Detects a frozen etcd member. A frozen member keeps its connection open, but does not answer. */
-class SignOfLife {
+class Heartbeat {
   readonly #ask: () => void;
   readonly #onSilence: (text: string) => void;
   #next: NodeJS.Timeout | undefined;
-  #patience: (() => void) | undefined;
-  readonly #habit: Habit;
+  #cancelTimeout: (() => void) | undefined;
+  readonly #support: ProgressSupport;
 
-  constructor(habit: Habit, ask: () => void, onSilence: (text: string) => void) {
-    this.#habit = habit;
+  constructor(support: ProgressSupport, ask: () => void, onSilence: (text: string) => void) {
+    this.#support = support;
     this.#ask = ask;
     this.#onSilence = onSilence;
   }
@@ -209,25 +210,25 @@ class SignOfLife {
 
   /** Call this for everything that the member sends. */
   heard(isAnswer: boolean): void {
-    if (isAnswer) this.#habit.answers = 'yes';
-    this.#patience?.();
-    this.#patience = undefined;
+    if (isAnswer) this.#support.answers = 'yes';
+    this.#cancelTimeout?.();
+    this.#cancelTimeout = undefined;
   }
 
   stop(): void {
     clearTimeout(this.#next);
-    this.#patience?.();
+    this.#cancelTimeout?.();
   }
 
   #probe(): void {
     this.#next = setTimeout(() => this.#probe(), INTERVAL);
     this.#ask();
-    if (this.#habit.answers === 'never' || this.#patience !== undefined) return;
-    this.#patience = patientTimer(TIMEOUT, () => {
-      // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. End this
-      // stream in case it is frozen. Also disable the timeout until its first answer, or every stream to an old etcd
-      // would time out.
-      if (this.#habit.answers === 'not-known') this.#habit.answers = 'never';
+    if (this.#support.answers === 'never' || this.#cancelTimeout !== undefined) return;
+    this.#cancelTimeout = patientTimer(TIMEOUT, () => {
+      // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. It may be
+      // frozen, so end this stream. It may be old, so disable the timeout until the member answers a progress request.
+      // Otherwise every stream to an old etcd would time out.
+      if (this.#support.answers === 'not-known') this.#support.answers = 'never';
       this.#onSilence(`this etcd member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });
   }

@@ -45,10 +45,10 @@ export class View {
   }
 
   /**
-   * Detects that etcd was restored from a backup. This view knows every change up to its own revision. So if a read
-   * returns an unknown change at or below that revision, etcd's history was replaced. This check works even if writes
-   * after the restore have already raised etcd's revision above that of this view. Comparing cluster IDs would not
-   * work, because a restore can keep the ID.
+   * Detects that etcd was restored from a backup. This view has seen every change up to revision `before`. So if a read
+   * returns an unseen change at or below that revision, etcd's history was replaced. This check works even if new
+   * writes since the restore have raised etcd's revision above `before`. Comparing cluster IDs would not work, because
+   * a restore can keep the ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
     // If the watch delivered changes during the read, this view cannot be compared with the result of the read.
@@ -63,7 +63,8 @@ export class View {
 
   /** Applies the changes that are newer than this view. @returns whether there were any */
   apply(changes: readonly Change[]): boolean {
-    // All changes of a transaction share one revision. Save `asOf` now, or the loop would apply only the first of them.
+    // Compare with the value that `#asOf` had before the loop. All changes of a transaction share one revision, so
+    // comparing with the updated value would skip all but the first change.
     const known = this.#asOf;
     let changed = false;
     for (const change of changes) {

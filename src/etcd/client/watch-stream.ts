@@ -26,7 +26,8 @@ export interface WatchStream {
  * The watch ends when the etcd member has no leader, or stops answering heartbeats (etcd's progress requests).
  * Heartbeats are needed because a frozen member keeps its connection open.
  *
- * @param limits `timeout` limits the wait for etcd to confirm the watch. `signal` can abort the watch at any time.
+ * @param limits `limits.timeout` is how long etcd may take to confirm the watch. `limits.signal` can abort the watch at
+ * any time.
  * @returns the watch, after etcd has confirmed it
  * @throws MemberFailure
  */
@@ -79,7 +80,7 @@ export async function openWatch(
   } catch (error) {
     const failure = memberFailure(member.url, error);
     close(failure.message);
-    // etcd does not answer on this stream, so end the other watches on the stream, too.
+    // A timeout means that etcd no longer answers on this stream. So end the stream's other watches, too.
     if (failure.kind === 'timed-out') stream.end(failure);
     throw failure;
   }

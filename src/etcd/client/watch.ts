@@ -47,10 +47,10 @@ export interface Followed {
 const BACKOFF: Backoff = { min: 20, max: 500 };
 
 /** After a watch has worked for this long, the retry delay is reset to its minimum. */
-const STEADY: Milliseconds = 5_000;
+const BACKOFF_RESET_AFTER: Milliseconds = 5_000;
 
 /** The minimum interval between identical log messages. */
-const REPEAT_LOG: Milliseconds = 60_000;
+const LOG_INTERVAL: Milliseconds = 60_000;
 
 /**
  * Follows one key, or all keys under a prefix. Calls `onState` with the initial state, and again after every change.
@@ -93,7 +93,7 @@ class Follower {
       if (this.#thrown !== undefined) throw this.#thrown.error;
       if (aborted()) return;
       this.#etcd.closed.throwIfAborted();
-      if (monotonic() - start > STEADY) failures = 0;
+      if (monotonic() - start > BACKOFF_RESET_AFTER) failures = 0;
       await sleep(backoffDelay(failures, BACKOFF), signal);
     }
   }
@@ -124,9 +124,9 @@ class Follower {
     const onChanges = (changes: readonly Change[]): void => {
       if (stopped() || !this.#view.apply(changes) || due) return;
       due = true;
-      // Batch changes that arrive together, because hundreds of proxies may write at the same time. Report the batch
-      // even if this watch has just ended. The next read would not report these changes, because they are already in
-      // the cache (`#view`).
+      // Hundreds of proxies may write at the same time, so changes that arrive together cause only one call to
+      // `onState`. Make that call even if the watch has just ended. The changes are already in the cache (`#view`), so
+      // the next read would see nothing new and would not call `onState`.
       setImmediate(() => {
         due = false;
         if (!signal.aborted) this.#report({ stop });
@@ -143,7 +143,7 @@ class Follower {
     }
     this.#options.log.info(events.watchStart, { key: nameOf(range), revision: from + 1n });
     const polling = this.#poll(stop);
-    const ended = await this.#untilTrouble(watch, polling);
+    const ended = await this.#waitForEnd(watch, polling);
     if (ended !== undefined && !stopped()) {
       this.#logOnceAMinute('warn', events.watchEnd, describeError(ended), {
         endpoint: ended.url,
@@ -159,8 +159,9 @@ class Follower {
    * @returns why the watch ended, or undefined if the caller has stopped the watch
    * @throws PgcmError when a read failed
    */
-  async #untilTrouble(watch: WatchStream, polling: Promise<undefined>): Promise<MemberFailure | undefined> {
-    // When the client switches to another etcd member, reopen the watch there. The old member may be frozen.
+  async #waitForEnd(watch: WatchStream, polling: Promise<undefined>): Promise<MemberFailure | undefined> {
+    // When the etcd client switches to another etcd member, close the watch, because the old member may be frozen.
+    // `run` then opens a watch on the new member.
     const leave = (url: string): void => {
       if (url !== watch.url) watch.close(`this etcd member answers too slowly, so pgcm now uses ${url}`);
     };
@@ -186,7 +187,7 @@ class Follower {
     }
   }
 
-  /** @returns the revision of the read. A watch has to begin at the next revision. */
+  /** @returns the etcd revision at which the keys were read. A watch must start at that revision plus 1. */
   async #read(signal: AbortSignal): Promise<Revision> {
     const { range, getTimeout, log } = this.#options;
     const [before, written] = [this.#view.asOf, this.#options.written?.()];
@@ -204,7 +205,7 @@ class Follower {
         );
         this.#report({ restored: true });
         break;
-      // stale: the watch has already reported a newer state.
+      // Nothing to report. `stale` means that the watch has already delivered a newer state than this read.
       case 'stale':
       case 'same':
     }
@@ -217,8 +218,8 @@ class Follower {
     try {
       this.#onState({ kvs: this.#view.keys, revision: this.#view.asOf, restored });
     } catch (error) {
-      // Keep the error for `run`, which throws it. This method may run in an event callback, where nothing would catch
-      // the error.
+      // Do not throw here: `#report` may be called from an event callback, where nothing would catch the error. Save
+      // the error, so that `run` can throw it.
       this.#thrown ??= { error };
       stop?.abort();
     }
@@ -229,11 +230,11 @@ class Follower {
    */
   #logOnceAMinute(level: 'info' | 'warn', event: EventName, text: string, fields: Fields = {}): void {
     const last = this.#logged.get(event);
-    if (last?.text === text && monotonic() - last.at < REPEAT_LOG) return;
+    if (last?.text === text && monotonic() - last.at < LOG_INTERVAL) return;
     this.#logged.set(event, { text, at: monotonic() });
     const { log } = this.#options;
     if (level === 'info') log.info(event, { key: text, ...fields });
-    else log.warn(event, { error: text, repeats: formatDuration(REPEAT_LOG), ...fields });
+    else log.warn(event, { error: text, repeats: formatDuration(LOG_INTERVAL), ...fields });
   }
 }
 

@@ -29,13 +29,15 @@ const json = z.object({
     .string()
     .regex(new RegExp(`^$|${MEMBER_NAME.source}`))
     .meta({ description: 'The member that is being promoted, or an empty string if there is none.' }),
-  claimed: count('The timeline that is reserved for this promotion, or 0 if there is none.'),
+  claimed: count(
+    'The timeline that is reserved for the promotion of `claimant`, or 0 if no member is being promoted.',
+  ),
   entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
     description:
       'The primary and the standbys that have every acknowledged commit. Each member name maps to the WAL position ' +
       'at which the member was added to this list.',
   }),
-  highest: timeline('The highest timeline that was ever reserved.'),
+  highest: timeline('The highest timeline that was ever reserved for a promotion.'),
 });
 
 export const entitlement = new JsonRecord(
@@ -89,8 +91,9 @@ export class EtcdEntitlementStore implements EntitlementStore {
       this.#etcd,
       { ...this.#options, range: { key: keys.entitlement }, log: this.#log },
       ({ kvs, restored }) => {
-        // When etcd is restored from a backup, its revision can go backwards, and callers of `follow` would ignore the
-        // record as stale. So report a missing record first. After that, the callers accept any revision.
+        // After etcd is restored from a backup, the record can have a lower revision than before. Callers of `follow`
+        // would ignore the record as stale. So first tell them that the record is missing, which makes them accept the
+        // next record with any revision.
         if (restored) onReading({ kind: 'missing', revision: 0n });
         const reading = readingOf(kvs[0]);
         if (reading.kind === 'missing' && last?.kind === 'missing') return;

@@ -25,12 +25,15 @@ export const finding = object({
     'forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice: for information.',
   ),
   kind: text(64, 'A stable, machine-readable identifier, such as no-quorum.'),
-  subject: text(256, 'The host, proxy or member concerned. Empty for the whole cluster.'),
+  subject: text(
+    256,
+    'The host, proxy or member that the finding is about. Empty if it is about the whole cluster.',
+  ),
   text: text(1_000, 'What was found.'),
   way_out: text(1_000, 'What the administrator can do. May be empty for a notice.'),
 });
 
-/** The schema of a field that holds an exit status. `description` is the documentation of that field. */
+/** Returns the schema for an exit status field. `description` documents the field. */
 export function exitStatus(description: string): z.ZodNumber {
   return z.number().int().min(0).max(255).meta({ description });
 }
@@ -75,10 +78,10 @@ export const switchoverReport = new JsonRecord(
 );
 
 /**
- * How many reports are kept. `add` also deletes up to this many old reports in one transaction, so the number must stay
- * below etcd's limit of 128 operations per transaction.
+ * How many reports are kept. This is also the most reports that `add` deletes in one transaction. So the number must
+ * stay below 128, etcd's limit for the operations in a transaction.
  */
-const KEPT = 100;
+const MAX_REPORTS = 100;
 
 /**
  * The reports of finished switchovers in etcd. They are sorted by etcd revision instead of by timestamp, because clocks
@@ -100,7 +103,7 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
     const key = `${keys.history}${report.startedAt}-${report.id}`;
     const { kvs } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const others = newestFirst(kvs).filter((kv) => kv.key !== key);
-    const old = others.slice(KEPT - 1, KEPT - 1 + KEPT);
+    const old = others.slice(MAX_REPORTS - 1, MAX_REPORTS - 1 + MAX_REPORTS);
     await this.#etcd.repeatableTxn(
       { compare: [], then: [{ put: key, value }, ...old.map((kv) => ({ delete: kv.key }))] },
       signal,
@@ -114,8 +117,8 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   }
 
   /**
-   * Returns the reports added since the etcd revision `after`. It reads only the keys first, because a report is
-   * several kilobytes long and there is usually no new one.
+   * Returns the reports added since the etcd revision `after`. A report is several kilobytes long, and usually there is
+   * no new one. So this method lists the keys without their values, and then fetches only the new reports.
    */
   async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews> {
     const { kvs, revision } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);

@@ -11,7 +11,7 @@ export { object, sparse } from '../../util/wire-object.js';
  * JSON, and converts it to and from TypeScript types. docs/records.md is generated from this schema.
  */
 export class JsonRecord<T, Json = unknown> {
-  /** What error messages call this record, for example `pause request`. */
+  /** The name of this record in error messages, for example `pause request`. */
   readonly name: string;
   readonly schema: z.ZodType<T, Json>;
   readonly #maxBytes: number;
@@ -86,8 +86,8 @@ function shorten(value: string, max: number): string {
 }
 
 /**
- * Matches a valid id. Only a few characters are allowed, because ids are used in etcd keys and in names that pgcm
- * passes to other programs.
+ * Matches a valid id. Only safe characters are allowed, because ids are used in etcd keys and in names that pgcm passes
+ * to other programs.
  */
 export const ID = /^[A-Za-z0-9][A-Za-z0-9._:@-]{0,127}$/;
 
@@ -167,8 +167,8 @@ export class RecordReader<T> {
   #parsed = new Map<string, { readonly revision: Revision; readonly parsed: Parsed<T> }>();
 
   /**
-   * @param idOf returns a record's id. The key must be the prefix plus this id. If `idOf` returns undefined, the key is
-   * not checked.
+   * @param idOf returns a record's id. A record is rejected unless its etcd key is `prefix` followed by this id. If
+   * `idOf` returns undefined, this check is skipped.
    */
   constructor(
     record: JsonRecord<T>,

@@ -6,10 +6,11 @@ import type { KeyValue } from '../client/kv.js';
 import { count, id, JsonRecord, object, text } from './json-record.js';
 
 /**
- * Returns the etcd key with which a process requests the failover lock. This lock allows only one switchover at a time.
- * pgcm's predecessor, pgsql-cluster-manager, takes the same lock with etcd's Go package `concurrency`, so pgcm uses the
- * key format of that package. Each process that wants the lock writes the key `<prefix>/<lease in hexadecimal>`. The
- * writer of the oldest key holds the lock.
+ * Returns the etcd key that a process writes to request the failover lock: `<masterKey>/<lease ID in hexadecimal>`. The
+ * lock allows only one switchover at a time. The process that wrote the oldest key holds the lock.
+ *
+ * The key format comes from etcd's Go package `concurrency`. pgcm's predecessor, pgsql-cluster-manager, uses that
+ * package to take the same lock.
  */
 export function lockKey(masterKey: string, lease: LeaseId): string {
   return `${lockPrefix(masterKey)}${lease.toString(16)}`;
@@ -19,7 +20,7 @@ export function lockPrefix(masterKey: string): string {
   return `${masterKey}/`;
 }
 
-/** Returns the key that holds the lock, given all keys under `lockPrefix()`. */
+/** Returns the key of the lock holder, which is the oldest key. Pass all keys under `lockPrefix()`. */
 export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
   return keys.reduce<KeyValue | undefined>(
     (first, kv) => (first === undefined || kv.createRevision < first.createRevision ? kv : first),
@@ -39,8 +40,8 @@ export const lockHolder = new JsonRecord(
 );
 
 /**
- * Reads who holds the lock. Returns undefined if the value is empty or was not written by pgcm. The lock is still held
- * in that case: pgsql-cluster-manager, for example, writes an empty value.
+ * Reads who holds the lock. Returns undefined if the value is empty or was not written by pgcm. Undefined does not mean
+ * that the lock is free. For example, pgsql-cluster-manager writes an empty value when it takes the lock.
  */
 export function parseHolder(value: Buffer): LockHolder | undefined {
   try {
@@ -51,32 +52,35 @@ export function parseHolder(value: Buffer): LockHolder | undefined {
   }
 }
 
-const NO_NAME = 'an unknown process, probably pgsql-cluster-manager';
+const UNKNOWN_HOLDER = 'an unknown process, probably pgsql-cluster-manager';
 
 /**
- * Describes the holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the lock's revision,
- * because a caller who knows both could impersonate that switchover.
+ * Describes the lock holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the lock's
+ * revision, because a caller who knows both could impersonate that switchover.
  */
 export function describeHolder(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
-  if (holder === undefined) return NO_NAME;
+  if (holder === undefined) return UNKNOWN_HOLDER;
   return `a switchover on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
 }
 
 /**
- * Describes the holder in full, unlike `describeHolder`. Includes the etcd key, so that an administrator can inspect
- * it.
+ * Describes the lock holder. Unlike `describeHolder`, it includes the switchover's id and the lock's revision. It also
+ * includes the etcd key, so that an administrator can inspect the key.
  */
 export function describeOwner(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
   const who =
     holder === undefined
-      ? NO_NAME
+      ? UNKNOWN_HOLDER
       : `switchover ${quote(holder.id)} on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
   return `${who} (key ${quote(owner.key)}, created at revision ${owner.createRevision}, lease ${owner.lease.toString(16)})`;
 }
 
-/** Builds the error for a lost lock. `key` is the lost key, and `keys` are the remaining keys under `lockPrefix()`. */
+/**
+ * Builds the error for a lost lock. `key` is the lock key that this process had, and `keys` are the remaining keys
+ * under `lockPrefix()`.
+ */
 export function lockLostError(etcd: string, key: string, keys: readonly KeyValue[]): PgcmError {
   const owner = ownerOf(keys);
   const now =

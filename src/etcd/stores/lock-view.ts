@@ -9,16 +9,16 @@ import type { Etcd, LeaseId } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
 import { describeHolder, lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 
-const LOOK_INTERVAL: Milliseconds = 250;
+const LEASE_POLL_INTERVAL: Milliseconds = 250;
 
 /** The tolerance for comparing expiry times, because etcd rounds the remaining TTL of a lease to whole seconds. */
-const ROUNDING: Milliseconds = 1_100;
+const TTL_TOLERANCE: Milliseconds = 1_100;
 
 export type LeaseLookCalls = Pick<Etcd, 'name' | 'get' | 'getPrefix' | 'leaseTimeToLive' | 'repeatableTxn'>;
 
 /**
- * Shows who holds the failover lock, which prevents concurrent switchovers. Can also remove the lock if the process
- * that holds it has died.
+ * The failover lock prevents concurrent switchovers. This class shows who holds the lock, and can remove the lock if
+ * its holder has died.
  */
 export class EtcdLockView implements LockView {
   readonly #etcd: LeaseLookCalls;
@@ -41,8 +41,8 @@ export class EtcdLockView implements LockView {
     if (kv === undefined) return 'gone';
     const lease = kv.lease === 0n ? 'ended' : await this.#watchLease(kv.lease, signal);
     if (lease === 'renewed') return 'alive';
-    // The key has no lease, or its lease is no longer being renewed, so delete the key. The transaction does nothing if
-    // etcd has already deleted the key because the lease expired.
+    // The key has no lease, or its lease is no longer being renewed, so delete the key. If the lease has expired in the
+    // meantime, the key is already gone, and the transaction does nothing.
     const compare = [{ key: lock.key, createRevision: lock.revision }];
     const then = [{ delete: lock.key }];
     const { succeeded } = await this.#etcd.repeatableTxn({ compare, then }, signal);
@@ -66,16 +66,17 @@ export class EtcdLockView implements LockView {
       const sentAt = monotonic();
       const left = await this.#etcd.leaseTimeToLive(lease, signal);
       if (left === undefined) return 'ended';
-      // A new leader of etcd extends all leases, even those of dead processes. So restart the observation.
+      // A different term means that etcd has elected a new leader. A new leader extends all leases, even those of dead
+      // processes, and that would look like a renewal. So start the check again.
       if (left.term !== term) [term, begun, earliest] = [left.term, sentAt, Infinity];
       // Calculate the lease's expiry time on the local clock. Without a renewal, this time stays the same, apart from
       // rounding.
       earliest = Math.min(earliest, monotonic() + left.remaining);
-      // etcd reports a remaining TTL of 0 for up to two seconds after a lease expires. The calculated expiry time then
-      // moves forward, which must not be mistaken for a renewal.
-      if (left.remaining > 0 && sentAt + left.remaining > earliest + ROUNDING) return 'renewed';
+      // etcd reports a remaining TTL of 0 for up to two seconds after a lease expires. During that time, the calculated
+      // expiry time gets later without any renewal. So a TTL of 0 never counts as a renewal.
+      if (left.remaining > 0 && sentAt + left.remaining > earliest + TTL_TOLERANCE) return 'renewed';
       if (monotonic() - begun > left.granted / 2) return 'silent';
-    } while ((await sleep(LOOK_INTERVAL, signal)) === 'elapsed');
+    } while ((await sleep(LEASE_POLL_INTERVAL, signal)) === 'elapsed');
     throw abortError(
       signal,
       `${this.#etcd.name}: checking whether the holder of the failover lock still renews lease ${lease.toString(16)}`,
@@ -83,12 +84,13 @@ export class EtcdLockView implements LockView {
   }
 }
 
-/** If reading the lock takes longer than this, `verify` reads it again, because the holder may have changed since. */
-const FRESH: Milliseconds = 1_000;
+/** If a read of the lock takes longer than this, the result may be out of date. So `verify` reads the lock again. */
+const MAX_READ_TIME: Milliseconds = 1_000;
 
 /**
  * Authorizes failover API requests that change the cluster. While a pgcm switchover holds the failover lock, only
- * requests with its mandate (its id and the etcd revision of its lock) are accepted.
+ * requests from that switchover are accepted. A request proves its origin with a mandate: the switchover's id and the
+ * etcd revision of the lock key.
  */
 export class EtcdMandateCheck implements MandateCheck {
   readonly #etcd: Pick<Etcd, 'name' | 'getPrefix'>;
@@ -103,7 +105,7 @@ export class EtcdMandateCheck implements MandateCheck {
     for (;;) {
       const begun = monotonic();
       const { kvs } = await this.#etcd.getPrefix(lockPrefix(this.#masterKey), signal);
-      if (monotonic() - begun > FRESH) continue;
+      if (monotonic() - begun > MAX_READ_TIME) continue;
       const owner = ownerOf(kvs);
       const refusal = refusalOf(whom, owner);
       if (refusal === undefined) return;

@@ -57,7 +57,8 @@ export class EtcdFailoverLock implements FailoverLock {
 
   async #acquireWith(lease: Lease, holder: LockHolder, signal: AbortSignal): Promise<HeldLock> {
     const key = lockKey(this.#masterKey, lease.id);
-    // repeatableTxn tries again if etcd's answer is lost. If the key exists by then, the first attempt has written it.
+    // repeatableTxn tries again if etcd's answer is lost. The comparison fails only if an earlier attempt has already
+    // written our key, so the result can be ignored.
     await this.#etcd.repeatableTxn(
       {
         compare: [{ key, createRevision: 0n }],
@@ -103,7 +104,7 @@ export class EtcdFailoverLock implements FailoverLock {
     if (seen.gone)
       throw new PgcmError(
         'lock-lost',
-        `${this.#etcd.name}: while pgcm waited for the failover lock, its key ${key} was deleted`,
+        `${this.#etcd.name}: the lock key ${key} was deleted while pgcm waited for the failover lock`,
       );
     throw this.#heldError(owner, signal);
   }
@@ -129,7 +130,7 @@ export class EtcdFailoverLock implements FailoverLock {
 
   /**
    * Leaves the queue by revoking the lease, which deletes our key. Returns `error` for the caller to throw. If the
-   * lease cannot be revoked, the returned error mentions that too.
+   * lease cannot be revoked, returns a new error that describes both failures.
    */
   async #giveUp(lease: Lease, error: unknown): Promise<unknown> {
     try {
@@ -153,7 +154,7 @@ function lostError(lease: Lease): PgcmError {
 }
 
 /**
- * The failover lock while this process holds it. The lock is lost when its lease expires, or when somebody deletes its
+ * A failover lock that this process has acquired. The lock is lost when its lease expires, or when somebody deletes its
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
@@ -201,8 +202,8 @@ export class EtcdHeldLock implements HeldLock {
   }
 
   /**
-   * A signal that is aborted when the lock is lost. Read this property again before each action that needs the lock,
-   * because each read checks whether the lease has expired (see Lease.lost).
+   * A signal that is aborted when the lock is lost. This getter also checks whether the lease has expired (see
+   * Lease.lost). So call the getter again before each action that needs the lock.
    */
   get lost(): AbortSignal {
     this.#lease.check();

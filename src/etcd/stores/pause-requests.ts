@@ -21,13 +21,13 @@ export const pauseRequest = new JsonRecord(
     id: id('The id of the switchover.'),
     phase: choice(
       ['pause', 'release', 'abort'],
-      'pause: make clients wait. release: resume clients once PgBouncer uses the new route (see the field `release`) ' +
-        'or a later one. abort: resume clients without waiting for a new route.',
+      'pause: make clients wait. release: resume clients once PgBouncer uses the new route or a later one. ' +
+        'The field `release` identifies the new route. abort: resume clients without waiting for a new route.',
     ),
     release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
     next: revision(
       'Lets clients resume early, as soon as PgBouncer uses a route with at least this etcd revision. ' +
-        'Set only in the `pause` phase. If it is omitted, clients wait for the `release` phase.',
+        'Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
     ).optional(),
     duration_ms: z.union([z.literal('never'), duration('')]).meta({
       description:
@@ -95,7 +95,8 @@ export class EtcdPauseRequests implements PauseRequests {
   }
 
   /**
-   * Applies `change` only while `lock` is held. @throws PgcmError with the code `lock-lost`, naming the current holder
+   * Applies `change` only while this process holds `lock`.
+   * @throws PgcmError with the code `lock-lost`. The message names the current lock holder.
    */
   async #withLock(
     lock: EtcdHeldLock,

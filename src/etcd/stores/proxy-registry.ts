@@ -37,7 +37,7 @@ const pause = z
       request: id('The id of the switchover.'),
     }),
     z.object({
-      kind: kind('failed', 'The pause failed, so the clients continue.'),
+      kind: kind('failed', 'The pause failed, so the clients are not paused.'),
       request: id('The id of the switchover.'),
       error: text(1_000, 'Why the pause failed.'),
     }),
@@ -183,8 +183,8 @@ export interface ProxyIdentity {
 }
 
 /**
- * Creates this proxy's registration, an etcd key with a lease. A second key has no lease, so that pgcm remembers the
- * proxy after it has stopped.
+ * Creates this proxy's registration, an etcd key with a lease. The registration also writes a second key, under
+ * `keys.proxiesSeen`. That key has no lease, so pgcm still knows the proxy after the proxy has stopped.
  * @throws PgcmError with the code `usage` if proxy-id is not valid as part of an etcd key
  */
 export function proxyRegistration(

@@ -49,8 +49,8 @@ export const topology = new JsonRecord(
       ),
       primary: object({
         state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
-        name: text(256, 'The name of the current primary, or of the last one if there is none.'),
-        since: date('When this state began.'),
+        name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),
+        since: date('When the field `state` got its current value.'),
       }).meta({ description: 'The primary.' }),
       replaced_within_ms: duration(
         'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
@@ -130,7 +130,7 @@ export class EtcdTopologyStore implements TopologyStore {
         this.#known = { revision, topology: next };
         return { kind: 'published', revision };
       }
-      const outcome = await this.#afterRefusal(value, before, route, signal);
+      const outcome = await this.#afterConflict(value, before, route, signal);
       if (outcome !== undefined) return outcome;
     }
   }
@@ -147,11 +147,11 @@ export class EtcdTopologyStore implements TopologyStore {
   }
 
   /**
-   * Called when the compare-and-swap in publish() fails. Checks whether etcd already applied an earlier attempt at the
-   * same write, whose response was lost.
+   * Called when the compare-and-swap in publish() fails. An earlier attempt at the same write may have succeeded, and
+   * only its response was lost. This method checks for that case.
    * @returns undefined if the write should be tried again
    */
-  async #afterRefusal(
+  async #afterConflict(
     value: Buffer,
     before: Known,
     route: RouteChange | undefined,
@@ -164,8 +164,8 @@ export class EtcdTopologyStore implements TopologyStore {
       return written ? { kind: 'published', revision: kv.modRevision } : undefined;
     }
     const routeKv = await this.#get(this.#options.routeKey, signal);
-    // If the topology key and the route key have the same revision, they were written in the same transaction. If they
-    // also have the values that publish() sent, then one of its earlier attempts succeeded.
+    // If the topology key and the route key have the same revision, they were written in the same transaction. If both
+    // keys also hold the values that publish() sent, then an earlier attempt of publish() succeeded.
     if (
       written &&
       routeKv?.modRevision === kv.modRevision &&

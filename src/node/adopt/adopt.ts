@@ -115,8 +115,8 @@ function whyNotLost(
   if (reading.kind !== 'record' || reading.record.system !== own.system) return undefined;
   if (whyOlder(reading.record, seen) !== undefined) return undefined;
   return (
-    'the record in etcd is still valid, so nothing was lost. The record belongs to the data of this node, and is not ' +
-    `older than the newest record that this node has seen. ${namesIn(reading.record)} may be promoted. ` +
+    'the record in etcd is still valid, so nothing was lost. The record has the same system identifier as the data of ' +
+    `this node, and this node has not seen a newer record. ${namesIn(reading.record)} may be promoted. ` +
     `${reading.record.primary} was the last primary`
   );
 }
@@ -155,8 +155,10 @@ async function requireOthersDown(
 }
 
 /**
- * Checks whether PostgreSQL is down on a member. When in doubt, the member counts as up. If pgcm itself runs
- * PostgreSQL, a running standby also counts as down, because pgcm will not promote it without a valid record.
+ * Checks whether PostgreSQL is down on a member. If the check cannot tell, the member counts as up.
+ *
+ * In a native cluster (pgcm runs PostgreSQL), a running standby is harmless: pgcm will not promote it without a valid
+ * entitlement record. So this function returns `down: true` for that standby.
  */
 async function checkDown(
   { name, online, unclean, role }: Member,
@@ -172,7 +174,7 @@ async function checkDown(
     return {
       name,
       down: true,
-      text: 'PostgreSQL runs as a standby, and pgcm promotes it only if the record allows it',
+      text: 'PostgreSQL runs as a standby, which is safe: pgcm promotes a standby only if the record allows it',
     };
   }
   if (online && role !== 'stopped') {
@@ -194,9 +196,9 @@ async function checkDown(
 }
 
 /**
- * Safety margins for the new record's highest timeline and its counter (version number). Members that are down may have
- * seen higher values than this node has, and would ignore a record with lower ones. Also, a timeline ID must never be
- * reused.
+ * The new record's `highest` timeline and its `counter` (version number) exceed the highest known values by these
+ * margins. A member that is down may have seen higher values than this node knows. That member would ignore a record
+ * with lower values. The timeline margin also keeps a timeline ID from being used twice.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

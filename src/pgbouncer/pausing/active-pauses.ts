@@ -3,8 +3,11 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic, timerSpan } from '../../util/clock.js';
 
 /**
- * Why clients are paused. `request:ID`: a switchover has asked for the pause through etcd. `api`: a caller has asked
- * for it through the failover API of `pgcm supervise`. `hold`: the primary is lost.
+ * Why clients are paused.
+ *
+ * - `request:ID`: the switchover with this ID has asked for the pause through etcd.
+ * - `api`: a caller has asked for the pause through the failover API of `pgcm supervise`.
+ * - `hold`: the primary is lost.
  */
 export type PauseReason = `request:${string}` | 'api' | 'hold';
 
@@ -61,7 +64,7 @@ export class ActivePauses {
     return this.#all.some(({ isStrict }) => isStrict);
   }
 
-  /** When the last of these pauses ends; undefined if there is no pause. */
+  /** The time at which the last pause ends. Undefined if there is no pause. */
   get endsAt(): Milliseconds | undefined {
     return this.size === 0 ? undefined : Math.max(...this.#all.map(({ endsAt }) => endsAt));
   }

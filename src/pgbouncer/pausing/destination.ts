@@ -23,8 +23,8 @@ export interface Destination {
   readonly bouncers: readonly Bouncer[];
   readonly target: Address;
   /**
-   * The pause that was requested through the API of `pgcm supervise`. It lists the databases that pointed to the old
-   * primary.
+   * The pause that was requested through the failover API, if there is one. Its `ledBefore` lists the databases that
+   * pointed to the old primary.
    */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
@@ -66,15 +66,15 @@ async function findObstacle(
 
 /**
  * Returns undefined if PgBouncer has loaded a configuration that points to the new primary. Otherwise, returns a
- * description of the problem. One database that has moved from the old primary to the new one is proof enough, because
- * RELOAD applies the whole file at once. Other databases may have a hard-coded host, and never move.
+ * description of the problem. It is enough that one database now points to the new primary instead of the old one,
+ * because RELOAD applies the whole file at once. The other databases may have a hard-coded host, which never changes.
  */
 function findMismatch(
   databases: readonly BouncerDatabase[],
   target: Address,
   ledBefore: ReadonlySet<string> = new Set(),
 ): string | undefined {
-  // The list is empty if the config file has only a `*` entry and no client has connected yet. In that case there are
+  // `databases` is empty if pgbouncer.ini has only a `*` entry and no client has connected yet. In that case there are
   // no clients to redirect.
   if (databases.length === 0) return undefined;
   const moving = databases.filter(({ name }) => ledBefore.has(name));

@@ -58,8 +58,9 @@ export async function inspectBouncer(
 }
 
 /**
- * Finds the databases with session pooling. A database has its own pool mode or the default one. The pool mode can also
- * be overridden per user, so this function also checks the effective mode of each pool (SHOW POOLS).
+ * Finds the databases with session pooling. A database uses its own pool_mode if it has one, and otherwise
+ * `defaultMode`. The pool_mode of a user overrides both. So this function also checks the effective mode of each pool
+ * (SHOW POOLS).
  */
 function sessionPooled(
   databases: readonly BouncerDatabase[],

@@ -8,17 +8,17 @@ import { runWithDeadline } from '../../util/deadline.js';
 /**
  * If PgBouncer fails to log in to PostgreSQL, it waits for server_login_retry (15 s by default) before it tries again.
  * This class shortens the setting during a pause, so that PgBouncer reaches the new primary quickly. Some time after
- * the RESUME, it restores the original value. The methods must not be called concurrently.
+ * the RESUME, the caller uses `restore` to set the original value again. The methods must not be called concurrently.
  */
 export class LoginRetry {
   readonly #log: Log;
-  /** The time limit for each command that restores the value. */
+  /** The time limit for each SET command that restores server_login_retry. */
   readonly #timeout: Milliseconds;
   /**
    * Maps each PgBouncer with a shortened server_login_retry to the original value. That value is unknown (undefined) if
    * an earlier pgcm process had already shortened the setting.
    */
-  readonly #short = new Map<Bouncer, string | undefined>();
+  readonly #originalValues = new Map<Bouncer, string | undefined>();
 
   constructor(timeout: Milliseconds, log: Log) {
     this.#timeout = timeout;
@@ -26,21 +26,24 @@ export class LoginRetry {
   }
 
   isShort(bouncer: Bouncer): boolean {
-    return this.#short.has(bouncer);
+    return this.#originalValues.has(bouncer);
   }
 
-  /** Sets the short value even if it was set before, because a RELOAD may have restored the original value. */
+  /**
+   * Shortens server_login_retry. Sends the SET command on every call, because a RELOAD may have restored the original
+   * value since the last call.
+   */
   async shorten(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
-    if (!this.#short.has(bouncer)) {
+    if (!this.#originalValues.has(bouncer)) {
       const value = await bouncer.setting('server_login_retry', signal);
-      this.#short.set(bouncer, value === LOGIN_RETRY_WHILE_PAUSED ? undefined : value);
+      this.#originalValues.set(bouncer, value === LOGIN_RETRY_WHILE_PAUSED ? undefined : value);
     }
     await bouncer.set('server_login_retry', LOGIN_RETRY_WHILE_PAUSED, signal);
   }
 
   /** Restores the original server_login_retry on each PgBouncer. Logs errors instead of throwing them. */
   async restore(signal: AbortSignal): Promise<void> {
-    for (const [bouncer, value] of this.#short) {
+    for (const [bouncer, value] of this.#originalValues) {
       // The original value is not known here. The next RELOAD restores it.
       if (value === undefined) continue;
       try {
@@ -51,10 +54,10 @@ export class LoginRetry {
           (on) => bouncer.set('server_login_retry', value, on),
         );
       } catch (error) {
-        // Ignore the error, because the next RELOAD restores the original value.
+        // Only log the error, because the next RELOAD restores the original value.
         this.#log.warn(events.pgbouncerError, { bouncer: bouncer.name, error: describeError(error) });
       }
     }
-    this.#short.clear();
+    this.#originalValues.clear();
   }
 }

@@ -34,35 +34,35 @@ export interface PauseExecutorOptions {
 const LOGIN_RETRY_RESTORED_AFTER: Milliseconds = 5_000;
 
 /**
- * When the primary is lost, `#holdAny` pauses the PgBouncers in parallel. Once the first is paused, `#holdAny` waits at
- * most this long for the others. `checkAll` pauses the slower ones later.
+ * When the primary is lost, `#holdAny` pauses the PgBouncers in parallel. Once one PgBouncer is paused, `#holdAny`
+ * waits at most this long for the others. `checkAll` pauses the slower PgBouncers later.
  */
-const GRACE: Milliseconds = 500;
+const WAIT_FOR_OTHERS: Milliseconds = 500;
 
 /**
  * Sends PAUSE, RESUME and related commands to every PgBouncer. The only caller is `PauseManager`, which decides when to
- * pause. It calls one method at a time; only `shortenAfterReload` may run concurrently.
+ * pause. `PauseManager` calls one method at a time. Only `shortenAfterReload` may run while another method is running.
  */
 export class PauseExecutor {
   readonly waits = new ClientWaits();
   readonly #options: PauseExecutorOptions;
-  readonly #inTurn: (work: () => Promise<void>) => Promise<void>;
+  readonly #enqueue: (work: () => Promise<void>) => Promise<void>;
   readonly #loginRetry: LoginRetry;
   readonly #problems = new LogOnce();
   /** PgBouncers that `resumeAll` could not resume. `resumeRemaining` tries again. */
   readonly #unresumed = new Set<Bouncer>();
   #paused = false;
-  #restore: NodeJS.Timeout | undefined;
+  #restoreTimer: NodeJS.Timeout | undefined;
 
-  /** @param inTurn queues a callback, and runs it once no other method of this class is running */
-  constructor(options: PauseExecutorOptions, inTurn: (work: () => Promise<void>) => Promise<void>) {
+  /** @param enqueue queues a callback, and runs it once no other method of this class is running */
+  constructor(options: PauseExecutorOptions, enqueue: (work: () => Promise<void>) => Promise<void>) {
     this.#options = options;
-    this.#inTurn = inTurn;
+    this.#enqueue = enqueue;
     this.#loginRetry = new LoginRetry(options.timeout, options.log);
   }
 
   close(): void {
-    clearTimeout(this.#restore);
+    clearTimeout(this.#restoreTimer);
     this.#unresumed.clear();
   }
 
@@ -80,13 +80,14 @@ export class PauseExecutor {
     primary: Address | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    clearTimeout(this.#restore);
+    clearTimeout(this.#restoreTimer);
     this.#paused = true;
     this.#unresumed.clear();
     const { bouncers } = this.#options;
     const scope = this.#scope;
     const note = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
-      if (!ledBefore.has(bouncer)) ledBefore.set(bouncer, await this.#leading(bouncer, scope, primary, on));
+      if (!ledBefore.has(bouncer))
+        ledBefore.set(bouncer, await this.#primaryDatabases(bouncer, scope, primary, on));
     };
     if (timeout === 'none') {
       await this.#holdAny(note, signal);
@@ -95,8 +96,9 @@ export class PauseExecutor {
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
       // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. Clients
-      // must not wait beyond `endsAt`, so PAUSE must time out by then. The error message blames open transactions,
-      // which are the usual cause of a timeout, but PgBouncer itself may also be hanging.
+      // must not wait beyond `endsAt`, so PAUSE must time out by then.
+      // The timeout message below mentions open transactions, because they are the usual cause. But PAUSE also times
+      // out if PgBouncer hangs.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
         bouncer.pause(scope, within),
@@ -118,7 +120,7 @@ export class PauseExecutor {
     const hold = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
       await before(bouncer, on);
       await this.#hold(bouncer, on);
-      timer ??= setTimeout(() => enough.abort(), GRACE);
+      timer ??= setTimeout(() => enough.abort(), WAIT_FOR_OTHERS);
     };
     const results = await withEither(signal, enough.signal, (on) =>
       Promise.allSettled(this.#options.bouncers.map((bouncer) => hold(bouncer, on))),
@@ -135,10 +137,10 @@ export class PauseExecutor {
 
   /**
    * Resumes every PgBouncer. Sends RESUME first, because clients are waiting. Then shortens server_login_retry, so that
-   * PgBouncer quickly retries a failed login to the new primary. This order is safe: the short value also applies to a
-   * login that has already failed.
+   * PgBouncer quickly retries a failed login to the new primary. This order is safe: even if a login fails between the
+   * two steps, PgBouncer retries it after the shortened delay.
    *
-   * @param maySkip if true, it is enough that one RESUME succeeds. `resumeRemaining` retries the failed ones.
+   * @param maySkip if true, it is enough that one PgBouncer is resumed. `resumeRemaining` retries the others.
    */
   async resumeAll(maySkip: boolean, signal: AbortSignal): Promise<void> {
     const { bouncers } = this.#options;
@@ -164,9 +166,9 @@ export class PauseExecutor {
 
   #restoreLater(): void {
     const { loginRetryRestoredAfter = LOGIN_RETRY_RESTORED_AFTER } = this.#options;
-    clearTimeout(this.#restore);
-    this.#restore = setTimeout(
-      () => void this.#inTurn(() => this.#restoreLoginRetry()),
+    clearTimeout(this.#restoreTimer);
+    this.#restoreTimer = setTimeout(
+      () => void this.#enqueue(() => this.#restoreLoginRetry()),
       loginRetryRestoredAfter,
     );
   }
@@ -222,24 +224,25 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses a PgBouncer again if it has restarted, because a restart ends a pause. If the pause covers all databases,
-   * this method resends PAUSE every time, because SHOW DATABASES does not show whether a global PAUSE is still in
-   * effect.
+   * A restart of PgBouncer ends its pause, so this method sends PAUSE again where needed. For a pause of single
+   * databases, SHOW DATABASES shows whether they are still paused. It does not show a global PAUSE (a pause of all
+   * databases). So this method resends a global PAUSE on every call.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
-    const running = await this.#running(bouncer, signal);
+    const running = await this.#unpausedDatabases(bouncer, signal);
     if (running?.length === 0) {
       this.#problems.settle(`pause of ${name}`);
       return;
     }
-    // This PAUSE needs no deadline. It cannot delay the RESUME, because `PauseManager` aborts this check first.
+    // This PAUSE needs no time limit. It cannot delay a RESUME, because `PauseManager` aborts `signal` before it
+    // resumes the clients.
     if (isStrict) await bouncer.pause(this.#scope, signal);
     else await this.#hold(bouncer, signal);
     if (running === undefined) return;
-    // PgBouncer rejects `PAUSE <db>` during a global PAUSE. So if our PAUSE had no effect, another program must have
-    // sent a global one.
-    const isPausedByOthers = (await this.#running(bouncer, signal))?.length !== 0;
+    // PgBouncer rejects `PAUSE <db>` during a global PAUSE. So if the databases are still not shown as paused, another
+    // program must have sent a global PAUSE.
+    const isPausedByOthers = (await this.#unpausedDatabases(bouncer, signal))?.length !== 0;
     const text = isPausedByOthers
       ? 'another program has paused all databases of this PgBouncer: clients wait until that program sends RESUME'
       : 'this PgBouncer should have been paused but was not, probably because it restarted: pgcm has paused it again';
@@ -251,7 +254,7 @@ export class PauseExecutor {
    * Returns the databases that should be paused but are not. Returns undefined (unknown) if the pause covers all
    * databases, because SHOW DATABASES does not show a global PAUSE.
    */
-  async #running(bouncer: Bouncer, signal: AbortSignal): Promise<readonly string[] | undefined> {
+  async #unpausedDatabases(bouncer: Bouncer, signal: AbortSignal): Promise<readonly string[] | undefined> {
     const scope = this.#scope;
     if (scope === 'all') return undefined;
     const what = `SHOW DATABASES on ${bouncer.name}`;
@@ -259,7 +262,7 @@ export class PauseExecutor {
     return databases.filter(({ name, paused }) => !paused && scope.includes(name)).map(({ name }) => name);
   }
 
-  async #leading(
+  async #primaryDatabases(
     bouncer: Bouncer,
     scope: PauseScope,
     primary: Address | undefined,
@@ -272,7 +275,7 @@ export class PauseExecutor {
   }
 
   async #restoreLoginRetry(): Promise<void> {
-    // Another pause may have begun meanwhile.
+    // A new pause may have begun since the timer was set. In that case, server_login_retry must stay short.
     if (!this.#paused) await this.#loginRetry.restore(new AbortController().signal);
   }
 

@@ -26,14 +26,15 @@ import { PauseExecutor, type PauseLimits } from './pause-executor.js';
 
 export interface PauseManagerOptions {
   readonly bouncers: readonly Bouncer[];
-  /** The time limit for each console command except PAUSE (pgbouncer-timeout). */
+  /** The time limit for each PgBouncer admin command except PAUSE. It comes from the option `pgbouncer-timeout`. */
   readonly timeout: Milliseconds;
   readonly log: Log;
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
   /**
-   * Called at startup, before pgcm sends RESUME to end any pause that an earlier pgcm process left behind. Returns
-   * false if the pauses belong to another program and must stay.
+   * At startup, pgcm sends RESUME, because an earlier pgcm process may have left PgBouncer paused. pgcm calls this
+   * function first. If it returns false, pgcm skips the RESUME, because another program may have paused PgBouncer on
+   * purpose.
    */
   readonly mayLift?: (signal: AbortSignal) => Promise<boolean>;
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
@@ -58,18 +59,18 @@ export interface PauseStatus {
 const API = 'api';
 
 /**
- * The time between two checks during a pause. Each check counts the waiting clients, and pauses any restarted PgBouncer
- * again.
+ * The time between two checks during a pause. Each check counts the waiting clients. If a PgBouncer has restarted, the
+ * check pauses it again.
  */
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
- * The delay before the first check of a pause. It is short, so that even a short pause shows how many clients waited.
- * If it were even shorter, the check could slow down other proxies on this host that are still pausing their
- * PgBouncers.
+ * The delay before the first check of a pause. The delay is short, so that pgcm counts the waiting clients even in a
+ * short pause. But the check must not start at once: other proxies on this host may still be pausing their PgBouncers,
+ * and the check could slow them down.
  */
-const FIRST_CHECK: Milliseconds = 150;
+const FIRST_CHECK_DELAY: Milliseconds = 150;
 
-/** Created in advance, because constructing an Error is slow, and this one is needed while clients are waiting. */
+/** This error is created in advance. It is needed while clients are waiting, and constructing an Error is slow. */
 const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers was interrupted');
 
 /**
@@ -90,7 +91,7 @@ export class PauseManager implements Service {
   readonly #executor: PauseExecutor;
   readonly #active = new ActivePauses((pause) => void this.#expire(pause));
   #nextCheck: NodeJS.Timeout | undefined;
-  /** Interrupts a running check, because a check must not delay anything else. */
+  /** Interrupts the running check of the PgBouncers, so that the check does not delay a PAUSE or RESUME. */
   #checking = new AbortController();
   #queue: Promise<unknown> = Promise.resolve();
   #lifetime: AbortSignal = AbortSignal.abort();
@@ -98,7 +99,7 @@ export class PauseManager implements Service {
   constructor(options: PauseManagerOptions) {
     this.#options = options;
     this.#log = options.log;
-    this.#executor = new PauseExecutor(options, (restore) => this.#inTurn(restore));
+    this.#executor = new PauseExecutor(options, (restore) => this.#enqueue(restore));
   }
 
   /** Whether there is a reason to pause, even if the PAUSE is not complete yet. */
@@ -125,16 +126,19 @@ export class PauseManager implements Service {
     await untilAborted(signal);
     this.#interruptCheck();
     this.#active.stopTimers();
-    // Resume now, or the clients would stay paused after this process exits. A PAUSE command that is still running
-    // finishes first. New pauses are refused.
-    await this.#inTurn(async () => {
+    // Resume now, or the clients would stay paused after this process exits. If a PAUSE is still running, the RESUME
+    // waits for it in the queue. From now on, `hold` refuses new pauses.
+    await this.#enqueue(async () => {
       if (this.paused) await this.#resumeAll(new AbortController().signal);
     });
     this.#executor.close();
     clearTimeout(this.#nextCheck);
   }
 
-  /** Begins a pause that was requested through the failover API. @param primary see `hold` */
+  /**
+   * Begins a pause that was requested through the failover API.
+   * @param primary the address of the current primary; see the method `hold`
+   */
   pause({ timeout, expiry }: PauseOrder, primary: Address | undefined, signal: AbortSignal): Promise<void> {
     const endsAt = expiry === 'never' ? Number.POSITIVE_INFINITY : monotonic() + expiry;
     return this.hold(API, { timeout, endsAt }, primary, signal);
@@ -144,12 +148,13 @@ export class PauseManager implements Service {
    * Pauses the clients for the given `reason`. If there already is a pause for the same reason, the new limits replace
    * the old ones.
    *
-   * @param primary the address of the current primary. A later `resume` uses it to find the databases that
-   *   have to switch to the new primary.
+   * If `limits.timeout` is 'none', the call succeeds even if only one PgBouncer could be paused. pgcm pauses the others
+   * as soon as it can reach them.
+   *
+   * @param primary the address of the current primary. pgcm records which databases point to this address. `resume`
+   *   later checks that they point to the new primary.
    * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. In that case the clients
-   * continue, unless there is another reason to pause them. If `limits.timeout` is 'none', pausing one PgBouncer is
-   * enough for
-   *   success. pgcm pauses the others as soon as it can reach them.
+   *   continue, unless there is another reason to pause them.
    */
   hold(
     reason: PauseReason,
@@ -158,8 +163,8 @@ export class PauseManager implements Service {
     signal: AbortSignal,
   ): Promise<void> {
     this.#interruptCheck();
-    return this.#inTurn(async () => {
-      // The caller may have given up while this call waited for its turn.
+    return this.#enqueue(async () => {
+      // The caller may have given up while this call waited in the queue.
       if (signal.aborted) throw abortError(signal, 'pausing clients');
       if (this.#lifetime.aborted)
         throw new PgcmError(
@@ -175,7 +180,7 @@ export class PauseManager implements Service {
         complete: false,
       };
       if (!this.paused) this.#executor.waits.begin();
-      // Start the timer before the first PAUSE, because the time that a PAUSE takes is part of the pause.
+      // `put` starts the expiry timer. Call it before PAUSE, because clients already wait while PAUSE is running.
       this.#active.put(pause);
       try {
         await this.#executor.pauseAll(pause, limits.timeout, primary, signal);
@@ -186,14 +191,14 @@ export class PauseManager implements Service {
       if (before?.complete !== true) this.begun.add(kindOfPause(reason));
       this.#log.info(events.pgbouncerPaused, { reason, expiry: describeEnd(limits.endsAt) });
       this.#publish();
-      this.#checkIn(FIRST_CHECK);
+      this.#scheduleCheck(FIRST_CHECK_DELAY);
     });
   }
 
   /** Ends the pause that was started with this `reason`. @returns `held` if there is another reason to pause */
   release(reason: PauseReason, signal: AbortSignal): Promise<'running' | 'held'> {
     this.#interruptCheck();
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       if (this.#active.get(reason) === undefined) return this.paused ? 'held' : 'running';
       return await this.#end(reason, signal);
     });
@@ -215,14 +220,14 @@ export class PauseManager implements Service {
       );
     }
     this.#interruptCheck();
-    await this.#inTurn(async () => {
+    await this.#enqueue(async () => {
       if (this.#active.get(API) !== undefined || !this.paused) await this.#end(API, signal);
     });
   }
 
   /**
-   * Call this after a RELOAD. It shortens server_login_retry, so that PgBouncer soon tries the new address. During a
-   * pause, it does nothing, because pgcm shortens the setting when the pause ends.
+   * Shortens server_login_retry, so that PgBouncer soon tries the new address. Call this method after a RELOAD. During
+   * a pause, the method does nothing, because pgcm shortens the setting when the pause ends.
    */
   async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     if (!this.paused) await this.#executor.shortenAfterReload(bouncer, signal);
@@ -233,7 +238,7 @@ export class PauseManager implements Service {
       this.#active.delete(reason);
       this.#log.info(events.pgbouncerStillPaused, { reason, reasons: this.#active.reasons });
       this.#publish();
-      this.#checkIn(FIRST_CHECK);
+      this.#scheduleCheck(FIRST_CHECK_DELAY);
       return 'held';
     }
     await this.#resumeAll(signal);
@@ -241,8 +246,9 @@ export class PauseManager implements Service {
   }
 
   /**
-   * @throws if any PgBouncer could not be resumed. But if the clients were only being held because the primary was
-   * lost, resuming one PgBouncer is enough for success.
+   * Ends all pauses.
+   * @throws if a RESUME fails. If no pause is strict (see `ActivePause.isStrict`), throws only if RESUME fails on every
+   *   PgBouncer.
    */
   async #resumeAll(signal: AbortSignal): Promise<void> {
     const { hasStrict } = this.#active;
@@ -251,18 +257,20 @@ export class PauseManager implements Service {
     this.#active.clear();
     clearTimeout(this.#nextCheck);
     this.#publish();
-    if (this.#executor.hasUnresumed) this.#checkIn(FIRST_CHECK);
+    if (this.#executor.hasUnresumed) this.#scheduleCheck(FIRST_CHECK_DELAY);
   }
 
   /**
    * Ends any pause that an earlier pgcm process left behind. Retries RESUME until the PgBouncer answers. pgcm cannot
-   * check first whether RESUME is needed, because SHOW DATABASES does not reveal a global PAUSE. Each attempt is a
-   * separate entry in the queue. So if the PgBouncer is down, a new pause can begin between two attempts.
+   * check first whether RESUME is needed, because SHOW DATABASES does not reveal a global PAUSE.
+   *
+   * Each attempt is a separate entry in the queue. So a PgBouncer that is down does not block the queue: a new pause
+   * can begin between two attempts.
    */
   async #liftLeftover(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
     const lift = (on: AbortSignal): ReturnType<Bouncer['resume']> =>
-      this.#inTurn(async () => {
+      this.#enqueue(async () => {
         if (this.paused) return 'was-not-paused';
         return await runWithDeadline(`RESUME on ${name}`, this.#options.timeout, on, (within) =>
           bouncer.resume(within),
@@ -285,7 +293,7 @@ export class PauseManager implements Service {
   async #undo(pause: ActivePause, error: unknown): Promise<unknown> {
     if (this.#active.size > 1) {
       this.#active.delete(pause.reason);
-      this.#checkIn(0);
+      this.#scheduleCheck(0);
       return error;
     }
     try {
@@ -308,8 +316,8 @@ export class PauseManager implements Service {
     let isLogged = false;
     await this.#retry('ending an expired pause', { min: 100, max: 1_000 }, this.#lifetime, (signal) => {
       this.#interruptCheck();
-      return this.#inTurn(async () => {
-        // While this call waited for its turn, the pause may have ended or have been replaced.
+      return this.#enqueue(async () => {
+        // While this call waited in the queue, the pause may have ended, or a new pause may have replaced it.
         if (this.#active.get(reason) !== pause) return;
         if (!isLogged) {
           this.expired.add(kindOfPause(reason));
@@ -337,7 +345,7 @@ export class PauseManager implements Service {
     return result;
   }
 
-  #checkIn(ms: Milliseconds): void {
+  #scheduleCheck(ms: Milliseconds): void {
     clearTimeout(this.#nextCheck);
     this.#nextCheck = setTimeout(() => void this.#check(), ms);
   }
@@ -349,7 +357,7 @@ export class PauseManager implements Service {
   async #check(): Promise<void> {
     const checking = new AbortController();
     this.#checking = checking;
-    await this.#inTurn(async () => {
+    await this.#enqueue(async () => {
       if (checking.signal.aborted) return;
       if (!this.paused) await this.#executor.resumeRemaining(checking.signal);
       if (this.#active.completeReasons.length === 0) return;
@@ -357,7 +365,7 @@ export class PauseManager implements Service {
       this.#publish();
     });
     if (this.paused || this.#executor.hasUnresumed)
-      this.#checkIn(this.#options.lookInterval ?? CHECK_INTERVAL);
+      this.#scheduleCheck(this.#options.lookInterval ?? CHECK_INTERVAL);
   }
 
   #publish(): void {
@@ -365,7 +373,7 @@ export class PauseManager implements Service {
     this.status.set({ reasons: this.#active.completeReasons, clientsWaiting, longestWait });
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(work);
     this.#queue = result.catch(() => undefined);
     return result;

@@ -20,8 +20,8 @@ export interface PostgresOptions {
 export type Row = Readonly<Record<string, unknown>>;
 
 /**
- * Returns SQL that reads a duration setting in ms. It avoids pg_settings, which is slow because it formats all
- * settings.
+ * Returns an SQL expression for the value of a duration setting, in milliseconds. The expression does not use
+ * pg_settings, because that view formats all settings and is slow.
  */
 export function settingInMs(name: string): string {
   return `(extract(epoch FROM current_setting('${name}')::interval) * 1000)::float8`;
@@ -30,13 +30,13 @@ export function settingInMs(name: string): string {
 /** One connection to PostgreSQL. The caller has to close it with `destroy`. */
 export class Connection {
   readonly #options: PostgresOptions;
-  readonly #new: NewClient;
+  readonly #pg: NewClient;
   #login: Promise<void> | undefined;
   #ended = false;
 
   private constructor(options: PostgresOptions, made: NewClient, onEnd: () => void) {
     this.#options = options;
-    this.#new = made;
+    this.#pg = made;
     const end = (): void => {
       this.#ended = true;
       onEnd();
@@ -62,7 +62,7 @@ export class Connection {
   }
 
   ready(): Promise<void> {
-    this.#login ??= this.#new.connect();
+    this.#login ??= this.#pg.connect();
     return this.#login;
   }
 
@@ -70,15 +70,15 @@ export class Connection {
    * Returns the rows of the first statement that returns rows. If you pass `values`, `sql` must be a single statement.
    */
   async query(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
-    const { client } = this.#new;
+    const { client } = this.#pg;
     const result: unknown = await (values === undefined ? client.query(sql) : client.query(sql, [...values]));
     const results = (Array.isArray(result) ? result : [result]) as { readonly rows: readonly Row[] }[];
     return results.find((r) => r.rows.length > 0)?.rows ?? [];
   }
 
   /**
-   * Runs `work` with a time limit. An error closes the connection, so that the next query cannot receive a late answer to
-   * the failed query.
+   * Runs `work` with a time limit. After an error, this method closes the connection. Otherwise, the next query could
+   * receive the late answer to the failed query.
    */
   async withTimeout<T>(
     signal: AbortSignal,
@@ -96,7 +96,7 @@ export class Connection {
 
   /** Destroys the socket. A graceful disconnect would hang if the server is frozen. */
   destroy(): void {
-    this.#new.socket.destroy();
+    this.#pg.socket.destroy();
   }
 }
 
@@ -170,8 +170,8 @@ export function sqlState(error: unknown): string | undefined {
 export const INSUFFICIENT_PRIVILEGE = '42501';
 
 /**
- * SQL for a primary's current timeline: the first 8 hex digits in the name of the current WAL file. The control file
- * would show a new timeline only after the next checkpoint.
+ * An SQL expression for the current timeline of a primary. It reads the first 8 hex digits of the current WAL file's
+ * name. It does not use the control file, which shows a new timeline only after the next checkpoint.
  */
 export const WRITTEN_TIMELINE = `('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int`;
 
@@ -191,10 +191,10 @@ export function missingRight(what: string, tried: string, remedy: string, cause?
 }
 
 /**
- * If the cause of an error is a missing privilege, returns an error that says how to get this privilege. Returns any
- * other error unchanged.
+ * If `error` reports a missing privilege, returns a new error that says how to get this privilege. Otherwise, returns
+ * `error` unchanged.
  * @param tried what the role tried to do, such as `run CHECKPOINT`
- * @param remedy see missingRight
+ * @param remedy how to get the privilege, such as a GRANT statement
  */
 export function explainDenied(
   error: unknown,

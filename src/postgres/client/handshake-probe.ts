@@ -23,9 +23,9 @@ const LONGEST_ANSWER = 10_000;
 const PROTOCOL_3 = 3 << 16;
 
 /**
- * Checks whether PostgreSQL is up. Like pg_isready, it begins a login, and disconnects after the first answer. A
- * request for a password shows that the server accepts clients. See "Message Flow" and "Message Formats" in
- * PostgreSQL's manual.
+ * Checks whether PostgreSQL is up. Like pg_isready, the probe begins a login, and disconnects after the first answer.
+ * If the server asks for a password, it accepts clients. See "Message Flow" and "Message Formats" in PostgreSQL's
+ * manual.
  */
 export class HandshakeProbe implements LifeProbe {
   readonly #options: HandshakeProbeOptions;

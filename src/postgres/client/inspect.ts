@@ -98,10 +98,10 @@ const BLOCKERS = `
   ORDER BY xact_start, pid`;
 
 /**
- * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. By now, the pid may belong
- * to another client, or the client may have begun another transaction.
+ * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. Since that query, the pid
+ * may have been reused for another client, or the client may have begun another transaction.
  */
-const END_ONE = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND xact_start = $2::timestamptz`;
+const TERMINATE_BACKEND = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND xact_start = $2::timestamptz`;
 
 const STILL_THERE = `SELECT pid ${OPEN_TRANSACTIONS} AND pid = ANY($1) AND xact_start = ANY($2::timestamptz[])`;
 
@@ -121,7 +121,7 @@ export async function terminateBlockers(
   const kept: { readonly row: Row; readonly error: unknown }[] = [];
   for (const row of await connection.query(BLOCKERS, [olderThan])) {
     try {
-      const [answer] = await connection.query(END_ONE, [row['pid'], row['started']]);
+      const [answer] = await connection.query(TERMINATE_BACKEND, [row['pid'], row['started']]);
       if (answer?.['ended'] === true) ended.push(row);
     } catch (error) {
       if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;

@@ -27,7 +27,10 @@ const FLUSH = `
 
 const CANNOT_CONNECT_NOW = '57P03';
 
-/** Asks the local PostgreSQL about its role, and checks its disk. Each of these tasks has a connection of its own. */
+/**
+ * Asks the local PostgreSQL whether it is a primary or a standby, and checks that its disk accepts writes. Each of the
+ * two tasks uses a separate connection.
+ */
 export class LocalRoleReader implements LocalRoles {
   readonly #role: KeptConnection;
   readonly #disk: KeptConnection;

@@ -59,9 +59,9 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     const refuse = (): never => {
       throw clearText(login);
     };
-    // If the server asks for a clear-text password, `pg` sends it by default. The listener below runs before that of
-    // `pg`, and replaces the password with a function that throws. This works even if the server asks for a password
-    // hash first, and then for the clear text.
+    // If the server asks for a clear-text password, `pg` sends it by default. The listener below prevents this. It runs
+    // before the listener of `pg`, and replaces the password with a function that throws. This works even if the server
+    // first asks for a password hash, and then for the clear-text password.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );

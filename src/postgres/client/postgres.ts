@@ -24,17 +24,19 @@ export type { PostgresOptions } from './connection.js';
  * Extra time that two methods get on top of the normal timeout: `inspect()` may have to wait for unresponsive standbys,
  * and `terminate()` waits for the terminated backends to exit.
  */
-const INSPECTION: Milliseconds = 3_000;
+const EXTRA_TIME: Milliseconds = 3_000;
 
 /**
- * This query returns the replay lag of a standby in bytes. latest_end_lsn is the end of the WAL on the upstream server,
- * as last reported by the walsender. (PostgreSQL's manual describes this column differently.)
+ * This query returns the replay lag of a standby, in bytes. To compute the lag, it needs the end of the WAL on the
+ * upstream server. Normally, this is latest_end_lsn, which the walsender reports. (PostgreSQL's manual describes this
+ * column differently.)
  *
- * Before the first message from the sender, last_msg_send_time and last_msg_receipt_time are both the start time of the
- * receiver, and latest_end_lsn is null or outdated. If the standby already has all WAL, the sender waits for half of
- * wal_sender_timeout before it sends that message. pgcm does not wait that long. If the receiver has been idle for a
- * second (wait event WalReceiverMain), pgcm assumes that the standby has all WAL. The query then uses flushed_lsn as
- * the end of the WAL. During the first second, the lag is unknown.
+ * Until the walsender's first message arrives, latest_end_lsn is null or outdated. The query detects this state because
+ * last_msg_send_time and last_msg_receipt_time are equal: both are the start time of the walreceiver.
+ *
+ * If the standby already has all WAL, the first message comes only after half of wal_sender_timeout. pgcm does not wait
+ * that long. If the walreceiver has been idle for a second (wait event WalReceiverMain), pgcm assumes that the standby
+ * has all WAL. The query then uses flushed_lsn as the end of the WAL. During the first second, the lag is unknown.
  */
 const REPLICATION = `
   SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,
@@ -48,8 +50,9 @@ const REPLICATION = `
   FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver AS r ON true`;
 
 /**
- * A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection. An
- * error closes this connection, so that the next query cannot receive a late answer to the failed query.
+ * A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection.
+ * After an error, the client closes this connection. Otherwise, the next query could receive the late answer to the
+ * failed query.
  */
 export class LocalPostgres implements Postgres {
   readonly #options: PostgresOptions;
@@ -118,13 +121,13 @@ export class LocalPostgres implements Postgres {
    * short queries such as `probe()`.
    */
   inspect(signal: AbortSignal): Promise<PostgresInspection> {
-    return this.#apart(this.#options.timeout + INSPECTION, signal, (connection, on) =>
+    return this.#withOwnConnection(this.#options.timeout + EXTRA_TIME, signal, (connection, on) =>
       inspectPostgres(connection, placeOf(this.#options), on),
     );
   }
 
   async checkpoint(signal: AbortSignal): Promise<void> {
-    await this.#apart(Infinity, signal, async (connection) => {
+    await this.#withOwnConnection(Infinity, signal, async (connection) => {
       try {
         await connection.query('CHECKPOINT');
       } catch (error) {
@@ -135,13 +138,13 @@ export class LocalPostgres implements Postgres {
   }
 
   terminate(olderThan: Milliseconds, signal: AbortSignal): Promise<readonly Terminated[]> {
-    return this.#apart(this.#options.timeout + INSPECTION, signal, (connection, on) =>
+    return this.#withOwnConnection(this.#options.timeout + EXTRA_TIME, signal, (connection, on) =>
       terminateBlockers(connection, olderThan, placeOf(this.#options), on),
     );
   }
 
   async dataDirectory(signal: AbortSignal): Promise<string> {
-    return this.#apart(this.#options.timeout, signal, async (connection) => {
+    return this.#withOwnConnection(this.#options.timeout, signal, async (connection) => {
       try {
         const [row] = await connection.query('SHOW data_directory');
         const path = row?.['data_directory'];
@@ -157,7 +160,7 @@ export class LocalPostgres implements Postgres {
     });
   }
 
-  #apart<T>(
+  #withOwnConnection<T>(
     limit: Milliseconds,
     signal: AbortSignal,
     work: (connection: Connection, signal: AbortSignal) => Promise<T>,

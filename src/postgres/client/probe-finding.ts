@@ -3,7 +3,8 @@ import { describeError, hasCode } from '../../domain/errors.js';
 import type { ProbeFinding } from '../../domain/route-probe.js';
 
 /**
- * The SQLSTATEs of a server that accepts no clients now: admin_shutdown, crash_shutdown, cannot_connect_now.
+ * These SQLSTATEs mean that the server currently accepts no clients: admin_shutdown, crash_shutdown and
+ * cannot_connect_now.
  */
 const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 
@@ -25,8 +26,8 @@ export function findingOf(error: unknown): ProbeFinding {
   if (hasCode(error, 'aborted')) throw error;
   if (error instanceof DatabaseError) return findingOfError(error.code ?? '', error.message);
   const why = describeError(error);
-  // pgcm abandoned the login: TLS failed, or the password would have been sent unencrypted. The server did answer, so
-  // it counts as accepting clients.
+  // The code `refused` means that pgcm itself abandoned the login: TLS failed, or the password would have been sent
+  // unencrypted. The server did answer, so pgcm assumes that it accepts clients.
   if (hasCode(error, 'refused')) return { kind: 'accepts', trouble: why };
   return { kind: hasCode(error, 'timed-out') || isSilence(error) ? 'silent' : 'gone', why };
 }

@@ -10,8 +10,8 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
   /** The time limit for one probe, including the login. By default 1 s. */
   readonly timeout?: Milliseconds;
   /**
-   * Whether the method `find()` keeps its connection open between probes. This process then notices immediately when
-   * PostgreSQL dies. Off by default.
+   * Whether `find()` keeps its connection open between probes. With an open connection, pgcm notices immediately when
+   * PostgreSQL dies. The default is false.
    */
   readonly keeps?: boolean;
 }
@@ -19,14 +19,14 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
 const TIMEOUT: Milliseconds = 1_000;
 
 /**
- * An urgent probe gets only this fraction of the timeout. These probes are urgent:
+ * An urgent probe gets only this fraction of the timeout. A probe is urgent in three cases:
  *
- * - A probe on the connection that `find` has kept open. If this probe fails, the remaining time is needed for a new
+ * - It uses the connection that `find` has kept open. If the probe fails, `find` still needs time to try a new
  *   connection.
- * - A probe after the server has closed the open connection. PgBouncer has probably lost its connections too, so
- *   clients are already affected.
- * - The retry of an unanswered probe. The proxy waits for two unanswered probes before it closes PgBouncer's
- *   connections to a lost primary. Until then, the clients' queries on these connections hang.
+ * - The server has just closed the connection that `find` had kept open. PgBouncer has probably lost its connections
+ *   too, so clients are already affected.
+ * - The previous probe got no answer. The proxy closes PgBouncer's connections to a lost primary only after two
+ *   unanswered probes. Until then, the clients' queries on these connections hang.
  */
 const URGENT_SHARE = 0.3;
 
@@ -34,7 +34,7 @@ const URGENT_SHARE = 0.3;
 export class PostgresRouteProbe implements RouteProbe, LifeProbe {
   readonly #options: PostgresRouteProbeOptions;
   #kept: ProbeSession | undefined;
-  /** Whether the next probe gets only a part of the timeout. */
+  /** Whether the next probe is urgent (see URGENT_SHARE). */
   #isUrgent = false;
   #onEnd: (address: Address) => void = () => undefined;
 
@@ -99,8 +99,8 @@ export class PostgresRouteProbe implements RouteProbe, LifeProbe {
   }
 
   /**
-   * Probes over the connection that `find` has kept open. Returns undefined if there is no such connection to this
-   * address, or if the probe has failed. The caller then tries a new connection.
+   * Runs a probe on the connection that `find` has kept open. Returns undefined if no connection to `address` is open,
+   * or if the probe has failed. The caller then tries a new connection.
    */
   async #askKept(address: Address, signal: AbortSignal): Promise<ProbeAnswer | undefined> {
     const kept = this.#kept;
@@ -171,9 +171,11 @@ type ProbeAnswer =
   | { readonly kind: 'unknown'; readonly source: string };
 
 /**
- * Asks for a transaction id. If the server returns an id, it accepts writes. The query skips pg_current_xact_id() in
- * two cases. On a standby, the function would fail. In a read-only transaction, it would return an id although writes
- * fail.
+ * Asks for a transaction id. If the server returns an id, the server accepts writes. The query does not call
+ * pg_current_xact_id() in two cases:
+ *
+ * - On a standby, because the function would fail.
+ * - In a read-only transaction, because the function would return an id although writes fail.
  */
 const QUERY = `BEGIN;
 SELECT CASE WHEN pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on' THEN NULL
@@ -191,16 +193,17 @@ const LOGIN_SOURCES = new Set(['user', 'database user', 'database', 'client']);
 /** A connection that asks a PostgreSQL whether it accepts writes. */
 class ProbeSession {
   readonly address: Address;
-  readonly #new: NewClient;
+  readonly #pg: NewClient;
   #isOpen = true;
 
   /** @param onEnd called when the server has closed the connection, but not after `destroy` */
   constructor(login: Omit<Login, 'host'>, address: Address, onEnd: () => void = () => undefined) {
     this.address = address;
-    this.#new = newClient({ ...login, host: address });
-    // Without this listener, an error would crash the process. The caller gets the error from the rejected promise.
-    this.#new.client.on('error', () => undefined);
-    this.#new.socket.once('close', () => {
+    this.#pg = newClient({ ...login, host: address });
+    // Without this listener, an `error` event would crash the process. The error is not lost: `connect` or `ask` throws
+    // it.
+    this.#pg.client.on('error', () => undefined);
+    this.#pg.socket.once('close', () => {
       if (!this.#isOpen) return;
       this.#isOpen = false;
       onEnd();
@@ -213,12 +216,12 @@ class ProbeSession {
 
   /** @throws the same errors as `connect` of NewClient */
   async connect(): Promise<void> {
-    await this.#new.connect();
+    await this.#pg.connect();
   }
 
   /** @throws any error from the `pg` library */
   async ask(): Promise<ProbeAnswer> {
-    const results = (await this.#new.client.query(QUERY)) as unknown as readonly {
+    const results = (await this.#pg.client.query(QUERY)) as unknown as readonly {
       rows: readonly { xid?: unknown; source?: unknown }[];
     }[];
     const row = results.flatMap(({ rows }) => rows)[0];
@@ -231,6 +234,6 @@ class ProbeSession {
   /** Closes the socket without a graceful disconnect, because a frozen server would not answer. */
   destroy(): void {
     this.#isOpen = false;
-    this.#new.socket.destroy();
+    this.#pg.socket.destroy();
   }
 }

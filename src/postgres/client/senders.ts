@@ -14,14 +14,19 @@ const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
- * If pgcm cannot force a WAL receiver to reply, it judges the receiver by how long it has been silent. The limit is
- * this time or 75% of wal_sender_timeout, whichever is longer. A healthy receiver replies sooner: every 10 s by
- * default, and when the server pings it after half of wal_sender_timeout. The margin allows for clock skew, because
- * `reply_time` comes from the receiver's clock.
+ * If pgcm cannot force a WAL receiver to reply, it checks how long the receiver has been silent. The receiver counts as
+ * stale (unresponsive) after this time, or after 75% of wal_sender_timeout if that is longer.
+ *
+ * A healthy receiver replies sooner. By default, it reports every 10 s. It also answers the ping that the server sends
+ * after half of wal_sender_timeout. The limit is higher than these times to allow for clock skew: `reply_time` comes
+ * from the receiver's clock.
  */
-const SILENT_AT_LEAST: Milliseconds = 20_000;
-/** Replaces SILENT_AT_LEAST if wal_sender_timeout is 0. It is longer because the server then never asks for a reply. */
-const SILENT_WITHOUT_TIMEOUT: Milliseconds = 60_000;
+const MIN_SILENCE_LIMIT: Milliseconds = 20_000;
+/**
+ * Used instead of MIN_SILENCE_LIMIT if wal_sender_timeout is 0. This limit is longer, because the server then never
+ * asks for a reply.
+ */
+const SILENCE_LIMIT_WITHOUT_PINGS: Milliseconds = 60_000;
 
 /**
  * Lists the walsenders. The column `standby` is true if the receiver reports a replay position and uses no logical
@@ -58,7 +63,7 @@ interface Settings {
 }
 
 /** One row of pg_stat_replication. */
-interface Look {
+interface SenderRow {
   readonly pid: number;
   readonly sender: WalSender;
   /** The time of the last reply. It is only used to detect that a new reply has arrived. */
@@ -69,10 +74,12 @@ interface Look {
 
 /**
  * Lists the walsenders of this server. A walsender is marked as stale if its standby no longer answers, or is still
- * catching up. A fast shutdown of this server would wait for such a walsender. Silence alone proves nothing, because a
- * healthy but idle standby can be silent for seconds. So on a primary, pgcm forces a reply: it writes one WAL record,
- * which every standby has to acknowledge immediately. The function returns once all standbys have answered and caught
- * up, or after ANSWERS_WITHIN plus wal_writer_delay.
+ * catching up. A stale walsender would delay a fast shutdown of this server.
+ *
+ * A healthy but idle standby can be silent for seconds, so silence does not prove that a standby hangs. On a primary,
+ * pgcm therefore forces a reply: it writes one WAL record, which every standby has to acknowledge immediately. The
+ * function returns once all standbys have answered and caught up. It waits at most ANSWERS_WITHIN plus
+ * wal_writer_delay.
  */
 export async function inspectSenders(
   connection: Connection,
@@ -80,7 +87,7 @@ export async function inspectSenders(
   signal: AbortSignal,
 ): Promise<readonly WalSender[]> {
   const settings = await readSettings(connection);
-  const before = await look(connection);
+  const before = await querySenders(connection);
   if (inRecovery || !before.some(({ standby }) => standby) || settings.statusInterval === 0) {
     // With wal_receiver_status_interval = 0, a standby does not acknowledge new WAL, so writing a record would not
     // force a reply. pgcm assumes that the standbys have the same setting as this server.
@@ -90,7 +97,7 @@ export async function inspectSenders(
   const limit = monotonic() + ANSWERS_WITHIN + settings.writerDelay;
   const start = monotonic();
   for (;;) {
-    const now = await look(connection);
+    const now = await querySenders(connection);
     const judged = now.map((one) => ({
       ...one.sender,
       stale: judge(one, before, settings, monotonic() - start),
@@ -102,13 +109,13 @@ export async function inspectSenders(
 }
 
 function judge(
-  now: Look,
-  before: readonly Look[],
+  now: SenderRow,
+  before: readonly SenderRow[],
   settings: Settings,
   waited: Milliseconds,
 ): string | undefined {
   if (!now.standby) return longSilent(now, settings);
-  // If a standby is missing from the earlier snapshot, it has only just connected, so it is alive.
+  // A standby that is not in `before` has only just connected, so it is alive.
   const then = before.find(({ pid }) => pid === now.pid);
   if (then?.reply === now.reply) {
     return `the standby has not acknowledged a record within ${formatDuration(Math.round(waited))}, so its host or its WAL receiver hangs`;
@@ -117,9 +124,9 @@ function judge(
   return `the standby is still catching up, and lacks ${now.sender.lag ?? 'an unknown number of'} bytes of WAL`;
 }
 
-function longSilent({ silentFor, standby }: Look, { senderTimeout }: Settings): string | undefined {
+function longSilent({ silentFor, standby }: SenderRow, { senderTimeout }: Settings): string | undefined {
   const limit =
-    senderTimeout === 0 ? SILENT_WITHOUT_TIMEOUT : Math.max(0.75 * senderTimeout, SILENT_AT_LEAST);
+    senderTimeout === 0 ? SILENCE_LIMIT_WITHOUT_PINGS : Math.max(0.75 * senderTimeout, MIN_SILENCE_LIMIT);
   if (silentFor <= limit) return undefined;
   const who = standby ? 'standby' : 'receiver';
   return `the ${who} has not replied for ${formatDuration(Math.round(silentFor))}`;
@@ -134,16 +141,16 @@ async function readSettings(connection: Connection): Promise<Settings> {
   };
 }
 
-async function look(connection: Connection): Promise<readonly Look[]> {
-  return (await connection.query(SENDERS)).map(toLook);
+async function querySenders(connection: Connection): Promise<readonly SenderRow[]> {
+  return (await connection.query(SENDERS)).map(toSenderRow);
 }
 
 /** Converts a row of SENDERS. Does not check whether the walsender is stale. */
 export function toSender(row: Row): WalSender {
-  return toLook(row).sender;
+  return toSenderRow(row).sender;
 }
 
-function toLook(row: Row): Look {
+function toSenderRow(row: Row): SenderRow {
   const lag = row['lag'];
   const text = (name: string): string => (typeof row[name] === 'string' ? row[name] : '');
   const address = text('address');

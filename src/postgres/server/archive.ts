@@ -6,7 +6,10 @@ import { exec, execOk } from '../../util/exec.js';
 import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
 
-/** The time limit for archive_command and restore_command. Without it, a slow archive would delay startup. */
+/**
+ * The time limit for archive_command and restore_command. Without a limit, a slow archive would delay the start of
+ * PostgreSQL.
+ */
 const LIMIT: Milliseconds = 10_000;
 
 /**
@@ -66,8 +69,8 @@ async function settingOf(options: ServerOptions, name: string, signal: AbortSign
 }
 
 /**
- * The arguments with which PostgreSQL is started. All other settings are in files, because settings on the command line
- * cannot be changed while PostgreSQL runs.
+ * The command-line arguments for starting PostgreSQL. pgcm puts all other settings in configuration files, because a
+ * setting on the command line cannot be changed while PostgreSQL runs.
  */
 export function startArguments({ dataDirectory, configFile }: ServerOptions): readonly string[] {
   return ['-D', dataDirectory, ...(configFile === '' ? [] : ['-c', `config_file=${configFile}`])];

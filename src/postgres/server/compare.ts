@@ -23,17 +23,17 @@ export interface DataEnd {
 }
 
 /**
- * pgcm compares only this many bytes, at the end of the replayed WAL. This small part is enough, because every WAL
- * record contains a checksum and the position of the previous record. Records of two different histories are
- * practically never equal.
+ * To detect divergence, pgcm compares the end of this member's replayed WAL with the primary's WAL. It compares only
+ * this many bytes. That is enough, because every WAL record contains a checksum and the position of the previous
+ * record. So the records of two diverged servers are practically never equal.
  */
-const COMPARED = 8192n;
+const COMPARED_BYTES = 8192n;
 
 /**
- * Checks whether this running standby has diverged from a running primary.
+ * Checks whether the local standby has diverged from a running primary. The standby must be running.
  *
- * The status "streaming" does not rule out divergence. A diverged standby keeps reconnecting, and shows this status for
- * a few milliseconds each time.
+ * The walreceiver status "streaming" does not rule out divergence. A diverged standby keeps reconnecting, and shows
+ * this status for a few milliseconds each time.
  * @throws PgcmError with the code `aborted`, or `refused` (the two members belong to different clusters)
  */
 export async function compare(
@@ -75,7 +75,8 @@ export async function compareEnd(
   const wal = await readPrimaryWal(options, primary, signal);
   checkSameCluster(options, end.systemIdentifier, wal.systemIdentifier, primary);
   const why =
-    whyOutside(end, wal, primary.name) ?? (await whyOtherPast(options, end, wal, primary.name, signal));
+    whyNotInHistory(end, wal, primary.name) ??
+    (await whyHistoriesDiffer(options, end, wal, primary.name, signal));
   if (why !== undefined) return { kind: 'differs', why };
   return compareWal(options, end, wal, primary, signal);
 }
@@ -99,7 +100,7 @@ export function checkSameCluster(
 }
 
 /** Checks that the local timeline and position are in the primary's history. If they are not, returns the reason. */
-function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
+function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
   const at = `the data is on timeline ${timeline} at ${formatPosition(position)}`;
   if (timeline === wal.timeline) {
     if (position <= wal.flushed) return undefined;
@@ -114,12 +115,13 @@ function whyOutside({ timeline, position }: DataEnd, wal: PrimaryWal, name: stri
 }
 
 /**
- * Checks whether this member and the primary use the same number for two different timelines, created by separate
- * promotions. Such timelines usually begin at different positions. So this function compares the history files of the
- * two members. This works because PostgreSQL never overwrites an existing local history file with the primary's.
+ * Two separate promotions can create two different timelines with the same number. This function checks whether that
+ * has happened to this member and the primary. The two timelines usually begin at different positions, so the function
+ * compares the history files of both members. The local history file still describes the local timeline, because
+ * PostgreSQL never overwrites it with the primary's file.
  * @returns a description of the difference, or undefined if none was found
  */
-async function whyOtherPast(
+async function whyHistoriesDiffer(
   { dataDirectory, local }: ServerOptions,
   { timeline }: DataEnd,
   wal: PrimaryWal,
@@ -128,7 +130,8 @@ async function whyOtherPast(
 ): Promise<string | undefined> {
   const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
     (error: unknown) => {
-      // The history file has no entries. pgcm created it only to reserve the timeline number.
+      // `invalid-answer` means that the history file has no entries. pgcm creates an empty history file only to reserve
+      // a timeline number.
       if (hasCode(error, 'invalid-answer')) return undefined;
       throw error;
     },
@@ -153,7 +156,7 @@ async function compareWal(
   const { position, segmentSize } = end;
   const size = BigInt(segmentSize);
   const begin = ((position - 1n) / size) * size;
-  const from = position - begin > COMPARED ? position - COMPARED : begin;
+  const from = position - begin > COMPARED_BYTES ? position - COMPARED_BYTES : begin;
   const offset = Number(from - begin);
   const length = Number(position - from);
   const before = filesWith(position - 1n, end, wal).map((file) => ({ file, offset, length }));
@@ -164,20 +167,24 @@ async function compareWal(
   const own =
     theirs && (await readOwnWal(options, end, { file: walFileName(0, begin, size), offset, length }));
   if (theirs !== undefined && own !== undefined && !own.equals(theirs)) {
-    const why = `the WAL before ${formatPosition(position)} is not the same as on ${primary.name}: both have a timeline ${end.timeline}, with different content`;
+    const why = `the local WAL before ${formatPosition(position)} is not the same as on ${primary.name}: both members have a timeline ${end.timeline}, with different content`;
     return { kind: 'differs', why };
   }
   const isRemoved = position < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
   if (!isRemoved) return { kind: 'fits' };
   const missing = `${primary.name} has removed the WAL that follows ${formatPosition(position)}`;
-  if (end.mayHaveMore) return { kind: 'unknown', why: `${missing}, but this member may find it elsewhere` };
+  if (end.mayHaveMore)
+    return {
+      kind: 'unknown',
+      why: `${missing}, but this member may still find that WAL in its own pg_wal or in the archive`,
+    };
   return { kind: 'differs', why: missing, needsCopy: true };
 }
 
 /**
- * Lists the WAL files of the primary that may contain this position. There can be several files: if a timeline begins
- * in the middle of a file, PostgreSQL creates a new file, which begins with a copy of the older WAL. The last file in
- * the list is the most complete one.
+ * Lists the WAL files of the primary that may contain `position`. There can be several: if a timeline begins in the
+ * middle of a WAL file, PostgreSQL creates a second file for the new timeline. That file begins with a copy of the WAL
+ * before the timeline switch. The last file in the list is the most complete one.
  */
 export function filesWith(
   position: bigint,
@@ -223,8 +230,9 @@ async function readOwnWal(
 const RECORD_HEADER = 24n;
 
 /**
- * The last WAL position of a stopped PostgreSQL, from its control file. When a primary is shut down, it writes a
- * checkpoint as its last WAL record. So the data ends after this record.
+ * Computes from the control file where the data of a stopped PostgreSQL ends. When a primary is shut down, it writes a
+ * checkpoint as its last WAL record. So the result is the position after that record's header, or the minimum recovery
+ * point if that is later (on a standby).
  */
 export function endOf({ recovered, checkpoint, state, ...control }: DataControlFile): DataEnd {
   const { systemIdentifier, segmentSize } = control;

@@ -12,7 +12,7 @@ const LIMITS = {
 };
 
 /**
- * The connection string with which libpq connects this member to another member.
+ * Returns the libpq connection string for a connection from this member to the member `to`.
  * @param more parameters to add or override, such as dbname for pg_rewind or application_name for pg_basebackup
  */
 export function conninfoTo(

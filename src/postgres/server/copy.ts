@@ -18,8 +18,8 @@ import { makeStandby } from './settings.js';
 import { unfinishedWork } from './state-files.js';
 
 /**
- * The time limit for pg_basebackup. A dead upstream host does not block the copy this long: TCP keepalives detect it
- * within seconds.
+ * The time limit for pg_basebackup. If the upstream host dies, the copy fails much sooner, because TCP keepalives
+ * detect the dead host within seconds.
  */
 const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
@@ -122,8 +122,8 @@ async function runBackup(
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  // Standbys use their member name as application_name. Member names contain no space, so `pgcm copy` cannot be
-  // mistaken for a standby.
+  // Standbys use their member name as application_name. A member name never contains a space. So a connection with the
+  // name "pgcm copy" cannot be mistaken for a standby.
   const source = conninfoTo(options, from, { application_name: 'pgcm copy' });
   const args = ['-D', target.folder, ...target.places.keys(), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];
@@ -155,9 +155,9 @@ export function parseProgress(text: string): CopyProgress | undefined {
 }
 
 /**
- * Checks whether the disks have room for the rest of the copy. If not, it calls `makeRoom`, which deletes the old data
- * if that is unusable anyway, and checks again. The check runs during the copy, because the total size comes from
- * pg_basebackup's first progress report.
+ * Checks whether the disks have room for the rest of the copy. If not, this function calls `makeRoom` and checks again.
+ * `makeRoom` deletes the old data, but only if that data is already unusable. The check runs during the copy, because
+ * pgcm learns the total size from pg_basebackup's first progress report.
  * @throws PgcmError `refused` if there is not enough room
  */
 async function checkRoom(

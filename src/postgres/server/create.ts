@@ -17,7 +17,7 @@ import { rememberNew, unfinishedWork } from './state-files.js';
 const LIMIT: Milliseconds = 10 * 60_000;
 
 /** The first PostgreSQL major version with the role pg_checkpoint. */
-const CHECKPOINT_ROLE = 15;
+const PG_CHECKPOINT_MIN_VERSION = 15;
 
 /**
  * Runs initdb with data checksums enabled, and creates the roles that pgcm needs. Does not start PostgreSQL. Like every
@@ -62,7 +62,8 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
 
 /**
  * Writes postgresql.conf, pg_hba.conf and pg_ident.conf. If the administrator keeps the configuration outside the data
- * directory, this function instead deletes the unused copies that initdb has created.
+ * directory, this function writes nothing. It then deletes the three files that initdb has created, because PostgreSQL
+ * will not use them.
  */
 async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');
@@ -82,8 +83,8 @@ wal_level = replica
 hot_standby = on
 max_wal_senders = 16
 max_replication_slots = 16
-# The other members keep WAL for a member that is down. With this limit, the WAL does not fill their disks. If the
-# member needs more WAL than this when it comes back, pgcm rebuilds it from a new base backup.
+# While a member is down, the other members keep WAL for it. This limit stops that WAL from filling their disks.
+# If the member comes back and needs WAL that has been removed, pgcm rebuilds the member from a new base backup.
 max_slot_wal_keep_size = 16GB
 # pg_rewind needs some older WAL.
 wal_keep_size = 512MB
@@ -154,7 +155,7 @@ function roles({ standbyUser, standbyPassword }: ServerOptions, version: number)
   const groups = [
     'pg_monitor',
     'pg_signal_backend',
-    ...(version >= CHECKPOINT_ROLE ? ['pg_checkpoint'] : []),
+    ...(version >= PG_CHECKPOINT_MIN_VERSION ? ['pg_checkpoint'] : []),
   ];
   const password = standbyPassword === undefined ? '' : ` PASSWORD ${quoteText(standbyPassword)}`;
   const standby = quoteName(standbyUser);
@@ -177,8 +178,8 @@ function roles({ standbyUser, standbyPassword }: ServerOptions, version: number)
 }
 
 /**
- * Runs SQL statements in the single-user mode of PostgreSQL, so nobody else can connect. The statements are passed on
- * stdin, because one contains a password, and other users can see command-line arguments.
+ * Runs SQL statements in the single-user mode of PostgreSQL, so nobody else can connect. One statement contains a
+ * password. So the statements are passed on stdin, and not on the command line, which other users can see.
  */
 async function runSql(
   options: ServerOptions,

@@ -6,7 +6,7 @@ import type { ServerOptions } from './options.js';
 
 /**
  * Writes `disabled` to start.conf (beside postgresql.conf), so that only pgcm starts PostgreSQL. By default, Debian's
- * own service would start it at every boot. A running server is not stopped.
+ * own service would start PostgreSQL at every boot. This function does not stop a running server.
  * @returns the path of start.conf, or undefined if there was nothing to change
  * @throws PgcmError with the code `unavailable` if the file cannot be changed
  */

@@ -14,7 +14,7 @@ export interface Evidence {
 }
 
 /** The ID of the first timeline, which has no history file. */
-const FIRST = 1;
+const FIRST_TIMELINE = 1;
 
 /** Why an old primary must not simply follow the new primary, and how to repair the old primary. */
 export interface UnsafeRejoin {
@@ -41,24 +41,24 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
   const copy = (why: string): UnsafeRejoin => ({ why, remedy: 'copy', isTemporary: false });
   if (control.systemIdentifier !== primary.systemIdentifier) {
     return copy(
-      `its system identifier is ${control.systemIdentifier}, but the primary has ${primary.systemIdentifier}: these are two different clusters`,
+      `the old primary has the system identifier ${control.systemIdentifier}, but the new primary has ${primary.systemIdentifier}: these are two different clusters`,
     );
   }
   if (control.state !== 'shut down') {
-    const why = `it was not shut down cleanly as a primary. Its control file says "${control.state}", so it may have WAL that no other server has`;
+    const why = `the old primary was not shut down cleanly as a primary. Its control file says "${control.state}", so it may have WAL that no other server has`;
     return { why, remedy: 'rewind', isTemporary: !control.state.startsWith('shut down') };
   }
   const left = primary.history.findIndex(({ timeline }) => timeline === control.timeline);
   const leaving = primary.history[left];
   if (leaving === undefined) {
     return copy(
-      `it is on timeline ${control.timeline}, which is not an ancestor of the primary's timeline ${primary.timeline}. The ancestors are: ${timelines(primary.history)}`,
+      `the old primary is on timeline ${control.timeline}, which is not an ancestor of the primary's timeline ${primary.timeline}. The ancestors are: ${timelines(primary.history)}`,
     );
   }
   const differs = differentPast(control.timeline, ownHistory, primary.history.slice(0, left));
   if (differs !== undefined) return copy(differs);
   if (control.checkpoint >= leaving.position) {
-    const why = `its last checkpoint is at ${position(control.checkpoint)}, but the new primary left timeline ${control.timeline} at ${position(leaving.position)}. So the old primary has WAL that the new primary never had`;
+    const why = `the old primary's last checkpoint is at ${position(control.checkpoint)}, but the new primary left timeline ${control.timeline} at ${position(leaving.position)}. So the old primary has WAL that the new primary never had`;
     return { why, remedy: 'rewind', isTemporary: false };
   }
   return undefined;
@@ -73,15 +73,15 @@ function differentPast(
   own: readonly TimelineSwitch[] | undefined,
   ofPrimary: readonly TimelineSwitch[],
 ): string | undefined {
-  if (timeline === FIRST) return undefined;
+  if (timeline === FIRST_TIMELINE) return undefined;
   if (own === undefined) {
-    return `the history file of its timeline ${timeline} is missing, so pgcm cannot compare this timeline with the primary's timeline ${timeline}`;
+    return `the history file of timeline ${timeline} is missing on the old primary, so pgcm cannot compare this timeline with the new primary's timeline ${timeline}`;
   }
   const same =
     own.length === ofPrimary.length &&
     own.every((one, i) => one.timeline === ofPrimary[i]?.timeline && one.position === ofPrimary[i].position);
   if (same) return undefined;
-  return `its timeline ${timeline} began at another position than the primary's timeline ${timeline}. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
+  return `the old primary's timeline ${timeline} began at another position than the new primary's timeline ${timeline}. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
 }
 
 function timelines(history: readonly TimelineSwitch[]): string {

@@ -16,12 +16,12 @@ import { historyName, parseTimelineHistory, walFileName } from './timeline-histo
 const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
 
 /** The WAL page size in all standard builds of PostgreSQL. */
-const PAGE = 8_192n;
+const WAL_PAGE_SIZE = 8_192n;
 
 /**
  * Forces the next promotion to use the given timeline number. A promotion takes the first timeline number that has no
- * history file. So this function creates the missing history files of all lower numbers. Standbys need these files,
- * too: they ask the primary for the history file of every timeline after their own timeline.
+ * history file. So this function creates a placeholder file for each lower number that has no history file. Standbys
+ * need these files, too: they ask the primary for the history file of every timeline after their own timeline.
  * @throws PgcmError `conflict` if the given timeline, or a later one, already has a history file
  */
 export async function reserveTimelines(dataDirectory: string, next: number): Promise<void> {
@@ -31,7 +31,7 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
   if (later !== undefined) {
     throw new PgcmError(
       'conflict',
-      `${folder} has a history of timeline ${later}, so PostgreSQL cannot be promoted to timeline ${next}: use a higher number`,
+      `${folder} already has a history file for timeline ${later}, so PostgreSQL cannot be promoted to timeline ${next}: use a higher timeline number`,
     );
   }
   const missing = Array.from({ length: next - 2 }, (_, i) => i + 2).filter((one) => !known.has(one));
@@ -102,7 +102,7 @@ async function readHistory(
  * old timeline to its end, past the point where the new timeline forked off.
  */
 async function hasPage(folder: string, timeline: number, at: bigint, segmentSize: bigint): Promise<boolean> {
-  const page = at - (at % PAGE);
+  const page = at - (at % WAL_PAGE_SIZE);
   const file = await open(join(folder, walFileName(timeline, at, segmentSize))).catch(() => undefined);
   if (file === undefined) return false;
   try {

@@ -5,11 +5,11 @@ import { PgcmError } from '../../domain/errors.js';
 /**
  * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. This file calls
  * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot rename the folder to swap
- * in a new base backup. Instead, pgcm alternates between two subfolders, named in PLACES: the backup goes into
- * whichever one the old data does not use.
+ * in a new base backup. Instead, pgcm alternates between two subfolders (SUBFOLDERS). The new backup goes into the
+ * subfolder that the old data does not use.
  */
-const PLACES = ['pgcm-1', 'pgcm-2'];
-const PLACE = /\/pgcm-[12]$/;
+const SUBFOLDERS = ['pgcm-1', 'pgcm-2'];
+const SUBFOLDER_SUFFIX = /\/pgcm-[12]$/;
 
 export interface OuterFolders {
   readonly tablespaces: readonly string[];
@@ -34,7 +34,7 @@ export async function outerFoldersOf(data: string): Promise<OuterFolders> {
  * @throws PgcmError `refused` if the outer folder does not exist on this host
  */
 export async function placeFor(location: string, old: OuterFolders): Promise<string> {
-  const base = location.replace(PLACE, '');
+  const base = location.replace(SUBFOLDER_SUFFIX, '');
   if (
     !(await stat(base).then(
       (found) => found.isDirectory(),
@@ -46,7 +46,7 @@ export async function placeFor(location: string, old: OuterFolders): Promise<str
       'refused',
       `the primary has data in ${base}, and this host has no such folder: create this folder, and make the PostgreSQL system user its owner. If the data needs a separate disk, mount the disk there`,
     );
-  const [first = '', second = ''] = PLACES.map((name) => join(base, name));
+  const [first = '', second = ''] = SUBFOLDERS.map((name) => join(base, name));
   const place = [...old.tablespaces, old.wal].includes(first) ? second : first;
   // An interrupted copy may have left files behind.
   await rm(place, { recursive: true, force: true });
@@ -70,7 +70,7 @@ export async function deleteData(data: string, keep?: OuterFolders): Promise<voi
 }
 
 async function deletePlace(folder: string, isData: (name: string) => boolean): Promise<void> {
-  if (PLACE.test(folder)) await rm(folder, { recursive: true, force: true });
+  if (SUBFOLDER_SUFFIX.test(folder)) await rm(folder, { recursive: true, force: true });
   else await deleteIn(folder, isData);
 }
 

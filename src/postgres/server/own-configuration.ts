@@ -17,16 +17,19 @@ export async function saveConfiguration(options: ServerOptions): Promise<void> {
 }
 
 /**
- * Writes the saved files into the new data directory. A new member has no saved files. It keeps the files copied from
- * the primary, and only the port and the socket directory are changed.
+ * Writes the saved files into the new data directory. A new member has no saved files. In that case, pgcm keeps the
+ * files that were copied from the primary, and changes only the port and the socket directory.
  */
 export async function restoreConfiguration(options: ServerOptions, data: string): Promise<void> {
   if (options.configFile !== '') return;
   const saved = await configurationIn(savedIn(options));
   for (const [name, content] of saved) await replaceDurably(join(data, name), content);
-  if (saved.has(MAIN)) return;
-  const copied = (await configurationIn(data)).get(MAIN) ?? '';
-  await replaceDurably(join(data, MAIN), `${copied}\n# Settings of this member:\n${placeSettings(options)}`);
+  if (saved.has(MAIN_CONFIG)) return;
+  const copied = (await configurationIn(data)).get(MAIN_CONFIG) ?? '';
+  await replaceDurably(
+    join(data, MAIN_CONFIG),
+    `${copied}\n# Settings of this member:\n${placeSettings(options)}`,
+  );
 }
 
 /** The postgresql.conf lines that set this member's port and socket directory. */
@@ -34,7 +37,7 @@ export function placeSettings({ local }: ServerOptions): string {
   return `port = ${local.port}\nunix_socket_directories = ${quoteSetting(local.socketDir)}\n`;
 }
 
-const MAIN = 'postgresql.conf';
+const MAIN_CONFIG = 'postgresql.conf';
 
 function savedIn({ stateDirectory }: ServerOptions): string {
   return join(stateDirectory, 'configuration');

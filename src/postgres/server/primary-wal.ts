@@ -17,7 +17,7 @@ export interface PrimaryWal {
   /** The ancestors of the current timeline, oldest first. */
   readonly history: readonly TimelineSwitch[];
   readonly flushed: bigint;
-  /** The timeline of the last checkpoint. pg_rewind only works if this is the current timeline of the primary. */
+  /** The timeline of the last checkpoint. pg_rewind works only if `checkpointTimeline` equals `timeline`. */
   readonly checkpointTimeline: number;
 }
 
@@ -53,7 +53,7 @@ export async function readPrimaryWal(
   const answer = await askMember(options, primary, walAnswer, signal, {
     systemIdentifier: '(SELECT system_identifier::text FROM pg_control_system())',
     checkpointTimeline: '(SELECT timeline_id FROM pg_control_checkpoint())',
-    // The CASE skips these functions on a standby, where they would fail.
+    // The pg_current_wal_* functions fail on a standby, so the CASE skips them there.
     primary: `CASE WHEN NOT pg_is_in_recovery() THEN json_build_object(
       'timeline', ${WRITTEN_TIMELINE}, 'flushed', pg_current_wal_flush_lsn(),
       'history', encode(pg_read_binary_file(${history}, 0, ${LONGEST_HISTORY}, true), 'base64')) END`,
@@ -123,8 +123,8 @@ export async function askStandby(
 }
 
 /**
- * Runs a query on another member, logged in as `options.standbyUser`. Uses psql, because psql is built on libpq, and
- * only libpq understands every parameter that the option `standby-conninfo` can contain, such as `passfile`.
+ * Runs a query on another member, logged in as `options.standbyUser`. The option `standby-conninfo` can contain
+ * parameters that only libpq understands, such as `passfile`. So this function uses psql, which is built on libpq.
  * @param fields an SQL expression for each field of the answer
  * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `invalid-answer`
  */

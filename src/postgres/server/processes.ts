@@ -9,7 +9,7 @@ import { abortError, sleep } from '../../util/deadline.js';
 
 /**
  * A process that uses a data directory. The functions in this file find such processes by reading /proc, without
- * running an external program. They can use synchronous reads, because /proc involves no disk I/O.
+ * running an external program. Synchronous reads are fine here, because /proc involves no disk I/O.
  */
 export interface DataProcess {
   readonly pid: number;
@@ -37,13 +37,13 @@ const FORKED = 0x40;
 /** How long to wait for processes to exit after SIGKILL. */
 export const KILL_LIMIT: Milliseconds = 10_000;
 
-/** The running postmaster of this data directory. This is fast, because only one process is checked. */
+/** Finds the running postmaster of this data directory. Fast, because it checks only the PID in postmaster.pid. */
 export async function findPostmaster(dataDirectory: string): Promise<DataProcess | undefined> {
   const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
   const pid = Number(/^\d+/.exec(text)?.[0]);
-  // After a crash, the file remains, and its PID may belong to another process.
-  if (!(pid > 0) || !usesAsFolder(pid, await realpath(dataDirectory))) return undefined;
-  const found = look(pid);
+  // After a crash, postmaster.pid remains, and the PID in it may now belong to another process.
+  if (!(pid > 0) || !hasCwd(pid, await realpath(dataDirectory))) return undefined;
+  const found = readProcess(pid);
   return found === undefined || found.isForked ? undefined : found;
 }
 
@@ -55,8 +55,8 @@ export async function findProcesses(dataDirectory: string): Promise<readonly Dat
   const folder = await realpath(dataDirectory).catch(() => dataDirectory);
   const pids = readdirSync('/proc').map(Number).filter((pid) => pid > 0 && isProgram(pid)); // oxfmt-ignore
   return pids
-    .filter((pid) => usesAsFolder(pid, folder) || isMarked(pid, dataDirectory))
-    .flatMap((pid) => look(pid) ?? []);
+    .filter((pid) => hasCwd(pid, folder) || isMarked(pid, dataDirectory))
+    .flatMap((pid) => readProcess(pid) ?? []);
 }
 
 /**
@@ -96,19 +96,19 @@ export function sendSignal(pid: number, name: NodeJS.Signals): boolean {
 
 /** Returns undefined if the process has exited. */
 export function findProcess(pid: number): DataProcess | undefined {
-  return look(pid);
+  return readProcess(pid);
 }
 
 /** Whether this process still runs. A new process with the same PID does not count. */
 export function isAlive({ pid, started }: DataProcess): boolean {
-  return look(pid)?.started === started;
+  return readProcess(pid)?.started === started;
 }
 
 /** Returns undefined if the process has exited. */
-function look(pid: number): (DataProcess & { readonly isForked: boolean }) | undefined {
+function readProcess(pid: number): (DataProcess & { readonly isForked: boolean }) | undefined {
   const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  // The second field is the name of the program, in parentheses. The name can contain blanks and parentheses, too. So
-  // the third field begins after the last closing parenthesis.
+  // The second field of /proc/PID/stat is the program name, in parentheses. The name can contain blanks and
+  // parentheses, too. So the third field begins after the last closing parenthesis.
   const fields = stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
   const [state, flags, started] = [fields?.[0], fields?.[6], fields?.[19]];
   if (state === undefined || started === undefined || state === 'Z' || state === 'X') return undefined;
@@ -123,7 +123,7 @@ function isProgram(pid: number): boolean {
 }
 
 /** Whether `folder` is the working directory of the process. PostgreSQL's processes run in the data directory. */
-function usesAsFolder(pid: number, folder: string): boolean {
+function hasCwd(pid: number, folder: string): boolean {
   return attempt(() => readlinkSync(`/proc/${pid}/cwd`)) === folder;
 }
 

@@ -7,7 +7,7 @@ import type { ServerOptions } from './options.js';
 import { KILL_LIMIT, killProcesses, USED_DATA } from './processes.js';
 
 /** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
-const PLACES = [
+const INSTALL_LOCATIONS = [
   { folder: '/usr/lib/postgresql', version: /^(\d+)$/ },
   { folder: '/usr', version: /^pgsql-(\d+)$/ },
 ];
@@ -37,7 +37,7 @@ interface Installed {
 /** The newest version comes first. */
 async function installedVersions(): Promise<readonly Installed[]> {
   const found: Installed[] = [];
-  for (const place of PLACES) {
+  for (const place of INSTALL_LOCATIONS) {
     for (const entry of await readdir(place.folder).catch(() => [])) {
       const version = Number(place.version.exec(entry)?.[1]);
       const folder = join(place.folder, entry, 'bin');
@@ -86,15 +86,15 @@ export async function runOnData(
       maxOutput: 256 * 1024 * 1024,
     });
   } catch (error) {
-    // `exec` kills the program, but waits only briefly for it to exit. Make sure that it is really gone.
+    // `exec` kills the program, but waits only briefly for it to exit. Make sure that the program is really gone.
     await killProcesses(options.dataDirectory, KILL_LIMIT, new AbortController().signal);
     throw error;
   }
 }
 
 /**
- * Returns the output line that says why a PostgreSQL program failed. This is not always the last line, because the
- * program may print more while it cleans up.
+ * Returns the output line that says why a PostgreSQL program failed. The reason is not always on the last line, because
+ * the program may print more while it cleans up.
  */
 export function reasonIn({ stdout, stderr, status }: ExecResult): string {
   const lines = `${stdout}\n${stderr}`.split('\n').filter((line) => line.trim() !== '');

@@ -12,24 +12,24 @@ import type { ServerOptions } from './options.js';
 import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
-const LIMIT: Milliseconds = 60_000;
+const PROMOTION_LIMIT: Milliseconds = 60_000;
 /**
- * The delay before pgcm first checks whether the promotion is complete. No promotion is faster than this, and each
- * check slows the promotion down.
+ * The delay before pgcm first checks whether the promotion is complete. An earlier check would only slow the promotion
+ * down, because no promotion finishes that fast.
  */
-const FIRST_LOOK: Milliseconds = 20;
-const LOOK_AGAIN: Milliseconds = 4;
+const FIRST_POLL_DELAY: Milliseconds = 20;
+const POLL_INTERVAL: Milliseconds = 4;
 
 /**
  * How long queries on the standby may delay the promotion before pgcm terminates them. pgcm does not search for such
  * queries earlier, because the search itself takes time.
  */
-const PATIENCE: Milliseconds = 50;
+const BLOCKER_GRACE: Milliseconds = 50;
 
 /**
  * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
  * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Sessions without an open transaction
- * stay connected, because they cannot delay recovery. They can write after the promotion.
+ * cannot delay recovery. So they stay connected, and can write after the promotion.
  */
 const END_BLOCKERS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -71,15 +71,15 @@ export async function promote(
     ]);
     return position;
   };
-  return withConnection(local, LIMIT, signal, work, spare);
+  return withConnection(local, PROMOTION_LIMIT, signal, work, spare);
 }
 
 /** The delay between the promotion and the first checkpoint. It gives clients time to connect to the new primary. */
-const CLIENTS_FIRST: Milliseconds = 500;
+const CHECKPOINT_DELAY: Milliseconds = 500;
 
 /** The longest time that `finishPromotion` waits for pgcm to unblock commits on the new primary. */
 const BARRIER_LIMIT: Milliseconds = 10_000;
-const NEXT_LOOK: Milliseconds = 50;
+const BARRIER_POLL_INTERVAL: Milliseconds = 50;
 
 /**
  * Does the part of a promotion that is not urgent: re-enables restore_command, which `promote` has disabled, and starts
@@ -87,17 +87,18 @@ const NEXT_LOOK: Milliseconds = 50;
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
  * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. If a checkpoint is
- * running at that time, commits stay blocked until it ends. So this function first waits for the barrier to be removed.
+ * running at that time, commits stay blocked until the checkpoint ends. So this function first waits for the barrier to
+ * be removed.
  */
 export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
-  if ((await sleep(CLIENTS_FIRST, signal)) === 'aborted') return;
+  if ((await sleep(CHECKPOINT_DELAY, signal)) === 'aborted') return;
   await withConnection(local, Infinity, signal, async (connection, on) => {
     const end = monotonic() + BARRIER_LIMIT;
     const barrier = barrierAround([]);
     for (;;) {
       const [row] = await connection.query('SHOW synchronous_standby_names');
       if (row?.['synchronous_standby_names'] !== barrier || monotonic() > end) break;
-      if ((await sleep(NEXT_LOOK, on)) === 'aborted') return;
+      if ((await sleep(BARRIER_POLL_INTERVAL, on)) === 'aborted') return;
     }
     await resumeRestoreCommand(connection);
     await connection.query('CHECKPOINT');
@@ -110,18 +111,18 @@ async function isInRecovery(connection: Connection): Promise<boolean> {
 }
 
 async function untilPromoted(connection: Connection, signal: AbortSignal): Promise<void> {
-  await sleep(FIRST_LOOK, signal);
-  let endBlockersAt = monotonic() + PATIENCE;
+  await sleep(FIRST_POLL_DELAY, signal);
+  let endBlockersAt = monotonic() + BLOCKER_GRACE;
   while (await isInRecovery(connection)) {
     if (monotonic() > endBlockersAt) {
       await connection.query(END_BLOCKERS);
-      endBlockersAt = monotonic() + PATIENCE;
+      endBlockersAt = monotonic() + BLOCKER_GRACE;
     }
-    if ((await sleep(LOOK_AGAIN, signal)) === 'aborted') throw abortError(signal, 'promoting PostgreSQL');
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'promoting PostgreSQL');
   }
 }
 
-/** Proves that the new primary can write to its disk. @returns how far it has flushed WAL */
+/** Proves that the new primary can write to its disk. Returns its WAL flush position. */
 async function flushed(options: ServerOptions, connection: Connection, timeline: number): Promise<bigint> {
   await connection.query(FLUSH);
   const [row] = await connection.query(

@@ -15,14 +15,14 @@ const KILL_LIMIT: Milliseconds = 10_000;
 export const LOST_AND_FOUND = 'lost+found';
 
 /** The new data is built beside the data directory, in a folder with this suffix. */
-const NEW = '.pgcm-new';
+const NEW_SUFFIX = '.pgcm-new';
 /** The old data directory is renamed with this suffix before it is deleted. */
-const OLD = '.pgcm-old';
+const OLD_SUFFIX = '.pgcm-old';
 
 /**
- * A callback that builds a PostgreSQL data directory in an empty folder. It must flush everything to disk before it
- * returns. It can call `makeRoom` to free disk space. That deletes the old data, but only if an interrupted copy or
- * rewind has left it unusable.
+ * A callback that builds a PostgreSQL data directory in an empty folder. The callback must flush everything to disk
+ * before it returns. It can call `makeRoom` to free disk space. `makeRoom` deletes the old data, but only if that data
+ * is marked as unusable (see `UnfinishedWork`).
  */
 export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
 
@@ -31,8 +31,7 @@ export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<vo
  * usable stays until the new data is complete.
  *
  * If the data directory is a mount point, or pgcm cannot write to its parent folder, `fill` creates the new data in the
- * data directory itself. This is only allowed if the data directory is empty, or if an interrupted operation has left
- * its data unusable.
+ * data directory itself. In that case, the data directory must be empty, or its data must be marked as unusable.
  * @throws PgcmError `refused` if an administrator has to change something first
  */
 export async function replaceData(
@@ -47,7 +46,7 @@ export async function replaceData(
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
   const data = await resolved(options.dataDirectory);
   if (!(await canBuildBeside(data))) return fillInPlace(options, what, data, fill);
-  const [next, old] = [`${data}${NEW}`, `${data}${OLD}`];
+  const [next, old] = [`${data}${NEW_SUFFIX}`, `${data}${OLD_SUFFIX}`];
   await removeLeftData(options);
   await makeFolder(next);
   const isUseless = (await unfinishedWork(options)) !== undefined;
@@ -57,8 +56,8 @@ export async function replaceData(
     await removeLeftData(options);
     throw error;
   }
-  // Between the next two renames, there is no data directory. So write a marker file first. After a crash at that
-  // moment, the marker lets pgcm tell an interrupted replacement from data loss.
+  // Between the next two renames, there is no data directory. So write a marker file first. If pgcm crashes between the
+  // renames, the marker shows that a replacement was interrupted and the data is not lost.
   await markUnfinished(options, what);
   if (await exists(data)) await rename(data, old);
   await rename(next, data);
@@ -71,7 +70,7 @@ export async function replaceData(
 export async function removeLeftData({ dataDirectory }: Pick<ServerOptions, 'dataDirectory'>): Promise<void> {
   const data = await resolved(dataDirectory);
   const current = await outerFoldersOf(data);
-  for (const left of [`${data}${NEW}`, `${data}${OLD}`]) {
+  for (const left of [`${data}${NEW_SUFFIX}`, `${data}${OLD_SUFFIX}`]) {
     await deleteData(left, current);
     await rm(left, { recursive: true, force: true });
   }
@@ -100,8 +99,8 @@ async function fillInPlace(
   if (entries.length > 0 && !isUseless) {
     throw new PgcmError(
       'refused',
-      `the data in ${data} has to be replaced, but pgcm cannot build the new data beside it, because ` +
-        `${dirname(data)} is another file system or not writable. If you do not need the old data, delete the content of ${data}`,
+      `the data in ${data} has to be replaced, but pgcm cannot build the new data next to that folder. Either the folder is a mount point, or ` +
+        `${dirname(data)} is not writable. If you do not need the old data, delete the content of ${data}`,
     );
   }
   await markUnfinished(options, what);
@@ -133,7 +132,7 @@ export async function endOrphans(
 /** Whether the data directory can be renamed. This is impossible for a mount point. */
 async function canBuildBeside(data: string): Promise<boolean> {
   const isWritable = await access(dirname(data), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
-  // The fifth field is the mount point. The kernel escapes a space as \040.
+  // In each line of mountinfo, the fifth field is the mount point. The kernel escapes a space as \040.
   const mounts = (await readFile('/proc/self/mountinfo', 'utf8'))
     .split('\n')
     .map((line) => line.split(' ')[4]);

@@ -6,8 +6,8 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
  * restore_command several times, to look for later timelines. With some backup tools, each call takes one second.
  *
  * pgcm writes the replacement to postgresql.auto.conf. If the real command was set in that file too, pgcm keeps it as a
- * shell comment after `false`. This way, `resumeRestoreCommand` can put it back, even if pgcm was killed during the
- * promotion.
+ * shell comment after `false`. This way, `resumeRestoreCommand` can put the real command back, even if pgcm was killed
+ * during the promotion.
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<void> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
@@ -31,8 +31,8 @@ export async function resumeRestoreCommand(connection: Connection): Promise<void
 }
 
 /**
- * Reads restore_command from pg_settings. Returns undefined on PostgreSQL 13 and older, where pgcm leaves the setting
- * alone because changing it requires a restart.
+ * Reads restore_command from pg_settings. Returns undefined on PostgreSQL 13 and older. In those versions, changing the
+ * setting requires a restart, so pgcm leaves it alone.
  */
 async function commandOf(connection: Connection): Promise<Row | undefined> {
   const [row] = await connection.query(

@@ -28,7 +28,7 @@ const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 /**
  * The timeout for pg_rewind, and for the crash recovery before it. Either can take hours with a lot of data or WAL.
  */
-const LIMIT: Milliseconds = 6 * 3_600_000;
+const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
 
 /**
  * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
@@ -55,7 +55,8 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
 
 /**
  * Waits until the new primary has completed a checkpoint after its promotion. Until then, its control file contains the
- * old timeline. pg_rewind compares the control files, so it would find no difference.
+ * old timeline. pg_rewind compares the timelines in both servers' control files, so it would wrongly find nothing to
+ * rewind.
  */
 async function untilCheckpoint(
   options: ServerOptions,
@@ -96,7 +97,7 @@ async function ensureCleanShutdown(
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
   const settings = all.flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
-  const result = await runOnData(options, 'postgres', args, { signal, timeout: LIMIT });
+  const result = await runOnData(options, 'postgres', args, { signal, timeout: REWIND_LIMIT });
   const recovered = await readControl(options, signal);
   if (result.status === 0 && isClean(recovered)) return recovered;
   await markUnfinished(options, 'refused rewind');
@@ -107,8 +108,8 @@ async function ensureCleanShutdown(
 }
 
 /**
- * Whether pg_rewind can use the data. pg_rewind assumes that the data is on the timeline of the last checkpoint. This
- * is wrong if a standby has followed a newer timeline since that checkpoint.
+ * Whether pg_rewind can use the data. pg_rewind assumes that the data is on the timeline of the last checkpoint. That
+ * assumption is wrong if this member was a standby and switched to a newer timeline after that checkpoint.
  */
 function isClean({ state, timeline, recovered }: DataControlFile): boolean {
   return state === 'shut down' || (state === 'shut down in recovery' && recovered.timeline <= timeline);
@@ -116,7 +117,7 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
 
 /** @returns the output of pg_rewind */
 async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
-  // With JIT, the primary would spend 0.3 s on compiling the query with which pg_rewind lists the files.
+  // Turn JIT off. Otherwise the primary would spend 0.3 s compiling pg_rewind's query for the file list.
   const standbyConninfo = `options='-c jit=off' ${options.standbyConninfo}`;
   const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
   const source = conninfoTo({ ...options, standbyConninfo }, from, login);
@@ -128,10 +129,10 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
   const hasChanged = (): boolean => said.includes('need to copy');
   try {
     const onError = (text: string): void => void (said += text);
-    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: LIMIT, onError });
+    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: REWIND_LIMIT, onError });
     if (result.status === 0) return said;
-    // Find out whether pg_rewind failed only because the primary is unreachable. If so, this call throws an error that
-    // makes pgcm retry the rewind, instead of taking a new base backup.
+    // Find out whether pg_rewind failed only because the primary is unreachable. If so, `readPrimaryWal` throws. pgcm
+    // then retries the rewind instead of taking a new base backup.
     if (!hasChanged()) await readPrimaryWal(options, from, signal);
     throw new PgcmError(
       'refused',
@@ -171,14 +172,15 @@ async function checkResult(
   if (recovered.timeline === primary.timeline) return true;
   throw new PgcmError(
     'refused',
-    `after pg_rewind, ${options.dataDirectory} is on timeline ${recovered.timeline}, and ${from.name} is on timeline ${primary.timeline}`,
+    `after pg_rewind, ${options.dataDirectory} is on timeline ${recovered.timeline}, but the primary ${from.name} is on timeline ${primary.timeline}`,
   );
 }
 
 /**
- * Checks that all WAL since the last common checkpoint is available, because PostgreSQL replays it after pg_rewind. If
- * the primary has removed some of this WAL, PostgreSQL would wait for it forever. The primary removes the oldest files
- * first, so it is enough to look for the oldest file that this member lacks.
+ * After pg_rewind, PostgreSQL replays all WAL since the last checkpoint that this member and the primary share. This
+ * function checks that this WAL is available. If the primary has removed some of this WAL, PostgreSQL would wait for it
+ * forever. The primary removes the oldest files first, so only one file needs checking: the oldest one that this member
+ * lacks.
  */
 async function checkWal(
   options: ServerOptions,

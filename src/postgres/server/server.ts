@@ -25,7 +25,7 @@ import { forgetNew, isNew, isRemembered, lostData, rememberData, unfinishedWork 
 import { stop } from './stop.js';
 import { unsafeSettings } from './unsafe-settings.js';
 
-/** How long `look()` may take to inspect the data directory. Only a hanging disk needs more time. */
+/** How long `look()` may take to inspect the data directory. It takes longer only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
 
 /** Starts, stops, promotes and repairs the local PostgreSQL. */
@@ -36,7 +36,7 @@ export class PostgresServer implements Server {
    * The system identifier from the last call to `look()`. Undefined before the first call, or if the data directory was
    * empty.
    */
-  #known: string | undefined;
+  #systemIdentifier: string | undefined;
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
   /** Aborts `#finish`, which runs the first checkpoint after a promotion in the background. */
   #finishing = new AbortController();
@@ -53,8 +53,8 @@ export class PostgresServer implements Server {
   look(signal: AbortSignal): Promise<ServerState> {
     const what = `looking at ${this.#options.dataDirectory}`;
     return runWithDeadline(what, LOOK_LIMIT, signal, () => {
-      // Wait for the previous call of `#look()`. It keeps running after a timeout or an abort, and may still be writing
-      // pgcm's state files.
+      // Wait for the previous call of `#look()`. That call keeps running after a timeout or an abort, and may still be
+      // writing pgcm's state files.
       this.#looking = this.#looking.then(
         () => this.#look(),
         () => this.#look(),
@@ -67,7 +67,7 @@ export class PostgresServer implements Server {
     const { dataDirectory } = this.#options;
     const postmaster = await findPostmaster(dataDirectory);
     if (postmaster !== undefined) {
-      if (this.#known === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
+      if (this.#systemIdentifier === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
       return { kind: 'running', isGuarded: await isRemembered(this.#options, postmaster) };
     }
     const unfinished = await unfinishedWork(this.#options);
@@ -81,10 +81,10 @@ export class PostgresServer implements Server {
   }
 
   async #remember(systemIdentifier: string | undefined): Promise<void> {
-    if (systemIdentifier !== undefined && systemIdentifier !== this.#known) {
+    if (systemIdentifier !== undefined && systemIdentifier !== this.#systemIdentifier) {
       await rememberData(this.#options, systemIdentifier);
     }
-    this.#known = systemIdentifier;
+    this.#systemIdentifier = systemIdentifier;
   }
 
   async create(signal: AbortSignal): Promise<string> {

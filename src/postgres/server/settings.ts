@@ -23,12 +23,12 @@ export function followSettings(options: ServerOptions, from: Upstream | undefine
  * Settings that pgcm enforces, whatever the user has configured. With any other values, commits could be lost,
  * pg_rewind could fail, or a standby could refuse connections.
  */
-const SAFE: Settings = {
+const ENFORCED_SETTINGS: Settings = {
   fsync: 'on',
   full_page_writes: 'on',
   wal_log_hints: 'on',
   hot_standby: 'on',
-  // pgcm decides what happens after a crash.
+  // After a crash, PostgreSQL must not restart by itself: pgcm decides what happens next.
   restart_after_crash: 'off',
 };
 
@@ -48,13 +48,16 @@ export async function makeStandby(
     ...followSettings(options, from),
     synchronous_standby_names: barrierAround([]),
     recovery_target_timeline: 'latest',
-    ...SAFE,
+    ...ENFORCED_SETTINGS,
   });
-  // This call also fsyncs the directory, so the files removed above do not come back after a power failure.
+  // `replaceDurably` also fsyncs the directory, so the files removed above do not come back after a power failure.
   await replaceDurably(join(data, 'standby.signal'), '');
 }
 
-/** Changes postgresql.auto.conf, which overrides the other configuration files. PostgreSQL must be stopped. */
+/**
+ * Changes postgresql.auto.conf, which overrides the other configuration files. PostgreSQL must be stopped, or must not
+ * accept connections yet.
+ */
 export async function writeSettings(data: string, settings: Settings): Promise<void> {
   const file = join(data, 'postgresql.auto.conf');
   const old = (await ifExists(readFile(file, 'utf8'))) ?? '';

@@ -74,9 +74,9 @@ async function advance(
   slotOfPrimary: string,
   positions: Readonly<Record<string, string>>,
 ): Promise<void> {
-  // `slotOfPrimary` is a special case: the primary has no slot for itself, so there is no position to copy. Advance it
-  // only to the last checkpoint. If the old primary needs pg_rewind after a failover, it will replay the WAL from the
-  // last common checkpoint.
+  // `slotOfPrimary` is a special case: the primary has no slot for itself, so there is no position to copy. Advance
+  // this slot only to the last checkpoint. After a failover, today's primary may need pg_rewind. It then needs all WAL
+  // since the last checkpoint that it shares with this standby.
   await connection.query(
     `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,

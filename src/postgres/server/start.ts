@@ -25,10 +25,10 @@ import { rememberPostmaster } from './state-files.js';
  * error, and the caller has to check again later.
  */
 const STARTUP_LIMIT: Milliseconds = 5_000;
-const LOOK_AGAIN: Milliseconds = 5;
+const POLL_INTERVAL: Milliseconds = 5;
 
 /** The size of two WAL files. With less free space, PostgreSQL would soon crash. */
-const LEAST_SPACE = 32 * 1024 * 1024;
+const MIN_FREE_BYTES = 32 * 1024 * 1024;
 
 /** Starts a stopped PostgreSQL as a standby. See `Server.start`. */
 export async function start(
@@ -75,7 +75,7 @@ async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<vo
   for (const folder of [dataDirectory, join(dataDirectory, 'pg_wal')]) {
     const { bavail, bsize } = await statfs(folder);
     const free = bavail * bsize;
-    if (free < LEAST_SPACE) {
+    if (free < MIN_FREE_BYTES) {
       throw new PgcmError(
         'refused',
         `${problem} the disk of ${folder} is almost full. It has only ${Math.floor(free / 1024)} kB left: free some space`,
@@ -118,8 +118,8 @@ async function launch(options: ServerOptions): Promise<number> {
         // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. A new
         // postmaster has not called chdir() yet, so pgcm also looks for this environment variable.
         [USED_DATA]: options.dataDirectory,
-        // If PostgreSQL inherited this socket, it would notify systemd when it shuts down. systemd would conclude that
-        // pgcm's service is stopping, and kill pgcm 90 s later.
+        // If PostgreSQL inherited NOTIFY_SOCKET, PostgreSQL would report its own shutdown to systemd. systemd would
+        // conclude that pgcm's service is stopping, and kill pgcm 90 s later.
         NOTIFY_SOCKET: undefined,
       },
     });
@@ -145,13 +145,13 @@ async function untilReady(
   while (!(await isReady(options.dataDirectory, postmaster))) {
     if (!isAlive(postmaster)) throw await output.failure();
     if (monotonic() > end) return;
-    if ((await sleep(LOOK_AGAIN, signal)) === 'aborted') throw abortError(signal, 'starting PostgreSQL');
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'starting PostgreSQL');
   }
   if (await output.lacksAddress()) {
     await killProcesses(options.dataDirectory, KILL_LIMIT, signal);
     throw portInUse(options);
   }
-  await limitSilence(options, signal);
+  await capWalTimeouts(options, signal);
 }
 
 /** The postmaster writes its state to the eighth line of postmaster.pid. */
@@ -165,22 +165,22 @@ async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boo
  * The highest value that pgcm allows for wal_sender_timeout and wal_receiver_timeout, in milliseconds. pgcm does not
  * allow 0 either, because 0 switches these timeouts off.
  */
-const SILENCE = 5_000;
+const MAX_WAL_TIMEOUT = 5_000;
 
 /**
  * Caps wal_sender_timeout and wal_receiver_timeout, so that PostgreSQL notices a frozen standby or a frozen primary
  * within seconds.
  */
-async function limitSilence({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
+async function capWalTimeouts({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   await withConnection(local, local.timeout, signal, async (connection) => {
     const rows = await connection.query(
       `SELECT name FROM pg_settings WHERE name IN ('wal_sender_timeout', 'wal_receiver_timeout')
-       AND setting::int NOT BETWEEN 1 AND ${SILENCE}`,
+       AND setting::int NOT BETWEEN 1 AND ${MAX_WAL_TIMEOUT}`,
     );
     if (rows.length === 0) return;
     await setWhileRunning(
       connection,
-      Object.fromEntries(rows.map(({ name }) => [String(name), `${SILENCE}ms`])),
+      Object.fromEntries(rows.map(({ name }) => [String(name), `${MAX_WAL_TIMEOUT}ms`])),
     );
   });
 }

@@ -5,7 +5,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { ServerOptions } from './options.js';
 
 /** How many bytes to read from the end of a log file. This is enough for the last messages of PostgreSQL. */
-const TAIL = 64 * 1024;
+const TAIL_BYTES = 64 * 1024;
 
 /**
  * What PostgreSQL has written to its log since the call of `begin`. With logging_collector, PostgreSQL switches to a
@@ -29,8 +29,8 @@ export class StartupLog {
   }
 
   /**
-   * Whether PostgreSQL logged "Address already in use" for one of its listen_addresses. PostgreSQL still starts if it
-   * can bind another address.
+   * Whether PostgreSQL logged "Address already in use" for one of its listen_addresses. This error does not stop
+   * PostgreSQL from starting, as long as it can bind another address.
    */
   async lacksAddress(): Promise<boolean> {
     return IN_USE.test(await this.#text());
@@ -98,8 +98,8 @@ export function portInUse({ member, local }: ServerOptions): PgcmError {
 }
 
 /**
- * The last FATAL or PANIC message, or the last line if there is no such message. FATAL messages to clients that
- * connected too early do not count.
+ * The last FATAL or PANIC message, or the last line if there is no such message. Ignores FATAL messages such as "the
+ * database system is starting up", which only reject a client.
  */
 function lastError(text: string): string {
   const lines = text.split('\n').filter((line) => line.trim() !== '');
@@ -114,7 +114,7 @@ async function tail(path: string, since: number): Promise<string> {
   if (file === undefined) return '';
   try {
     const { size } = await file.stat();
-    const from = Math.max(since > size ? 0 : since, size - TAIL);
+    const from = Math.max(since > size ? 0 : since, size - TAIL_BYTES);
     const { buffer, bytesRead } = await file.read(Buffer.alloc(size - from), 0, size - from, from);
     return buffer.toString('utf8', 0, bytesRead);
   } finally {

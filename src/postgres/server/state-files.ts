@@ -11,7 +11,8 @@ type Place = Pick<ServerOptions, 'stateDirectory'>;
 /**
  * Why PostgreSQL must not be started on the data directory. `create`, `rewind` and `copy` each name an operation that
  * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair the directory.
- * In that case the directory is untouched, so an administrator can still search it for lost transactions.
+ * In that case the directory is untouched, so an administrator can still look there for transactions that the new
+ * primary never received.
  */
 export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'refused rewind';
 

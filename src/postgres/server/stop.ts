@@ -20,7 +20,7 @@ const IMMEDIATE_LIMIT: Milliseconds = 500;
 /** If a fast shutdown takes longer than this, pgcm falls back to an immediate shutdown, which skips the checkpoint. */
 const FAST_LIMIT: Milliseconds = 60_000;
 
-const LOOK_AGAIN: Milliseconds = 1;
+const POLL_INTERVAL: Milliseconds = 1;
 
 /** Stops PostgreSQL, and everything else that uses the data directory. See `Server.stop`. */
 export async function stop(
@@ -39,7 +39,8 @@ export async function stop(
     sendSignal(postmaster.pid, 'SIGQUIT');
     await untilGone(postmaster, IMMEDIATE_LIMIT, signal);
   }
-  // Children of a killed postmaster can still acknowledge commits, until they notice that it is gone. So kill them too.
+  // Children of a killed postmaster can still acknowledge commits until they notice its death. So kill the children
+  // too.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
 }
 
@@ -51,13 +52,13 @@ async function untilGone(
 ): Promise<void> {
   const end = monotonic() + limit;
   while (isAlive(postmaster) && monotonic() < end) {
-    if ((await sleep(LOOK_AGAIN, signal)) === 'aborted') throw abortError(signal, 'stopping PostgreSQL');
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'stopping PostgreSQL');
     await meanwhile();
   }
 }
 
 /** If a walsender sends nothing for this long after the shutdown checkpoint, pgcm terminates it. */
-const SILENCE: Milliseconds = 500;
+const STALL_LIMIT: Milliseconds = 500;
 
 /**
  * In a fast shutdown, PostgreSQL writes the shutdown checkpoint, and then waits until all connected standbys have
@@ -66,7 +67,7 @@ const SILENCE: Milliseconds = 500;
  */
 class StaleSenders {
   readonly #options: ServerOptions;
-  #next = monotonic() + SILENCE;
+  #nextCheckAt = monotonic() + STALL_LIMIT;
   #titles: ReadonlyMap<number, string> = new Map();
 
   constructor(options: ServerOptions) {
@@ -74,8 +75,8 @@ class StaleSenders {
   }
 
   async end(signal: AbortSignal): Promise<void> {
-    if (monotonic() < this.#next) return;
-    this.#next = monotonic() + SILENCE;
+    if (monotonic() < this.#nextCheckAt) return;
+    this.#nextCheckAt = monotonic() + STALL_LIMIT;
     const { dataDirectory, binDir, local } = this.#options;
     const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
     if (!state.startsWith('shut down')) return;

@@ -26,13 +26,13 @@ export interface PrimaryHistory {
 }
 
 /** The first timeline has no history file. */
-const FIRST = 1;
+const FIRST_TIMELINE = 1;
 
 const UNDEFINED_FUNCTION = '42883';
 const INVALID_SCHEMA = '3F000';
 
 /** An SQL function that returns the timeline history file. docs/manual.md explains how to create the function. */
-const FUNCTION = 'pgcm.timeline_history()';
+const HISTORY_FUNCTION = 'pgcm.timeline_history()';
 
 /**
  * Reads the timeline history of a running primary over TCP. pgcm calls the SECURITY DEFINER function
@@ -60,7 +60,7 @@ export async function readPrimaryHistory(
         retryable: true,
       });
     }
-    const text = timeline === FIRST ? '' : await historyFile(connection, timeline, what);
+    const text = timeline === FIRST_TIMELINE ? '' : await historyFile(connection, timeline, what);
     return {
       systemIdentifier: String(row?.['system_identifier']),
       timeline,
@@ -71,7 +71,7 @@ export async function readPrimaryHistory(
 
 async function historyFile(connection: Connection, timeline: number, what: string): Promise<string> {
   try {
-    const [row] = await connection.query(`SELECT ${FUNCTION} AS content`);
+    const [row] = await connection.query(`SELECT ${HISTORY_FUNCTION} AS content`);
     return textOf(row?.['content']);
   } catch (error) {
     if (![UNDEFINED_FUNCTION, INVALID_SCHEMA, INSUFFICIENT_PRIVILEGE].includes(sqlState(error) ?? ''))
@@ -86,7 +86,7 @@ async function historyFile(connection: Connection, timeline: number, what: strin
     throw missingRight(
       what,
       'the role of pgcm is not allowed to read the timeline history',
-      `create the function ${FUNCTION} on this server, and grant EXECUTE on this function, as docs/manual.md says`,
+      `create the function ${HISTORY_FUNCTION} on this server, and grant EXECUTE on this function, as docs/manual.md says`,
       error,
     );
   }
@@ -102,7 +102,7 @@ export async function readLocalHistory(
   timeout: Milliseconds,
   signal: AbortSignal,
 ): Promise<readonly TimelineSwitch[] | undefined> {
-  if (timeline === FIRST) return [];
+  if (timeline === FIRST_TIMELINE) return [];
   const file = join(dataDirectory, 'pg_wal', historyName(timeline));
   return runWithDeadline(file, timeout, signal, async (on) => {
     try {
@@ -152,6 +152,6 @@ export function parseTimelineHistory(
     if (Number(parent) <= last || Number(parent) >= timeline) throw bad(`${quote(line)} is out of order`);
     switches.push({ timeline: Number(parent), position });
   }
-  if (switches.length === 0 && timeline !== FIRST) throw bad('the history is empty');
+  if (switches.length === 0 && timeline !== FIRST_TIMELINE) throw bad('the history is empty');
   return switches;
 }

@@ -55,12 +55,12 @@ const RELEASE_TIMEOUT: Milliseconds = 1_000;
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. Every attempt, including a retry, writes the record before it sets the final list of names. In
- * this file, the "barrier" is a value of synchronous_standby_names that makes all commits wait (see
- * synchronous-names.ts). A "test row" is a small transaction that shows whether commits really wait. Despite its name,
- * it changes no table.
+ * acknowledged commit. Every change first writes the record, and then sets the final value of
+ * synchronous_standby_names. A retry repeats both steps. In this file, the "barrier" is a value of
+ * synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A "test row" is a small transaction
+ * that shows whether commits really wait. Despite its name, it changes no table.
  *
- * Needs a session that holds the advisory lock for changes of synchronous_standby_names (see locked-session.ts).
+ * The session must hold the advisory lock that protects synchronous_standby_names (see locked-session.ts).
  */
 export class EntitlementUpdater {
   readonly #session: ReplicationSession;
@@ -104,8 +104,8 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be set. The caller runs `turn()` again immediately, which makes synchronous_standby_names
-      // match the record. pgcm backs off before it retries adding these standbys.
+      // The barrier may still be set. The caller immediately runs `turn()` again, and that run resets
+      // synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
       log.problem(error);
@@ -131,8 +131,8 @@ export class EntitlementUpdater {
 
   /**
    * Checks whether the standbys that the plan removes are really gone. Uses a new connection, which works only if the
-   * postmaster is alive. An existing session can outlive the postmaster. It would then see no walsenders, so every
-   * standby would seem to be gone.
+   * postmaster is alive. An existing session can outlive the postmaster. That session would then see no walsenders, so
+   * every standby would seem to be gone.
    */
   async #areGone(read: ReadRecord, { removed }: Plan, signal: AbortSignal): Promise<boolean> {
     const plan = this.#plan(read, await this.#options.replication.lookAnew(signal));
@@ -143,8 +143,9 @@ export class EntitlementUpdater {
   async #read(signal: AbortSignal): Promise<ReadRecord> {
     const { seen, store, self } = this.#options;
     // Each node stores the newest version of the record that it has seen, to detect a restored etcd backup. Read this
-    // local version first, and the record in etcd second. In the opposite order, this node could see a newer record
-    // between the two reads. Then pgcm would wrongly conclude that etcd was restored from a backup.
+    // local version first, and the record in etcd second. In the opposite order, the local version could be updated
+    // between the two reads, and be newer than the record just read. pgcm would then wrongly conclude that etcd was
+    // restored from a backup.
     const highest = await seen(signal);
     const reading = await store.read(signal);
     const { identity } = this.#session;
@@ -162,7 +163,7 @@ export class EntitlementUpdater {
     if (primary !== self || timeline !== identity.timeline || system !== identity.system)
       throw new PgcmError(
         'conflict',
-        `this node is not the primary that the record in etcd names: ${primary}, timeline ${timeline}, system identifier ${system}`,
+        `this node does not match the record in etcd. The record says: primary ${primary}, timeline ${timeline}, system identifier ${system}`,
       );
     return reading;
   }
@@ -217,7 +218,7 @@ export class EntitlementUpdater {
       await this.#setList(standbys, signal);
       this.#options.log.heldFor(monotonic() - since);
     } catch (error) {
-      await this.#release(rows);
+      await this.#cancelTestRows(rows);
       throw error;
     } finally {
       for (const row of rows) row.close();
@@ -245,8 +246,8 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Sets the barrier, and waits until no walsender uses the old list of names any more. A walsender that still uses the
-   * old list could let the reply of a new standby count as the reply of an entitled one. PostgreSQL would then
+   * Sets the barrier, and waits until no walsender uses the old list of names any more. While a walsender still uses
+   * the old list, PostgreSQL could mistake a new standby's reply for the reply of an entitled standby. It would then
    * acknowledge a commit too early.
    */
   async #makeCommitsWait(signal: AbortSignal): Promise<void> {
@@ -259,7 +260,7 @@ export class EntitlementUpdater {
    * Cancels the test rows that are still waiting in COMMIT. Otherwise their backends would wait forever, because a
    * backend that waits for a standby does not notice that its client is gone.
    */
-  async #release(rows: readonly TestRow[]): Promise<void> {
+  async #cancelTestRows(rows: readonly TestRow[]): Promise<void> {
     const waiting = rows.filter((row) => !row.acknowledged).map(({ pid }) => pid);
     if (waiting.length === 0 || this.#session.ended) return;
     // Ignore an error here, because the caller reports the original error.

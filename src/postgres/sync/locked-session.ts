@@ -27,10 +27,10 @@ import { readReplicationLook } from './replication-look.js';
 export const NAMES_LOCK = 1_885_823_853;
 
 /** How long to wait for the lock before pgcm terminates the session that holds it. */
-const PATIENCE: Milliseconds = 2_000;
-const TRY_AGAIN: Milliseconds = 50;
+const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
+const LOCK_RETRY_INTERVAL: Milliseconds = 50;
 
-/** How often to check for the new setting after a reload. A session sees it within a millisecond or two. */
+/** How often to check for the new setting after a reload. A session sees the new value within a millisecond or two. */
 const CHECK_INTERVAL: Milliseconds = 1;
 
 const IDENTITY = `
@@ -41,8 +41,8 @@ const IDENTITY = `
          END::float8 AS timeline`;
 
 /**
- * Terminates the session that holds the lock. pg_locks shows a bigint key in two halves (classid and objid), with
- * objsubid = 1.
+ * Terminates the session that holds the lock. For a bigint key, pg_locks shows the high 32 bits in classid and the low
+ * 32 bits in objid, and objsubid is 1.
  */
 const END_HOLDER = `
   SELECT pg_terminate_backend(pid) AS ended FROM pg_locks
@@ -101,7 +101,7 @@ export class LockedSession implements ReplicationSession {
   }
 
   async lock(signal: AbortSignal): Promise<void> {
-    const patient = monotonic() + PATIENCE;
+    const patient = monotonic() + LOCK_HOLDER_GRACE;
     const impatient = patient + this.#options.timeout;
     while (!(await this.#tryLock(signal))) {
       const now = monotonic();
@@ -111,7 +111,7 @@ export class LockedSession implements ReplicationSession {
           'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
         throw new PgcmError('conflict', `${this.#what}: ${why}`);
       }
-      if ((await sleep(TRY_AGAIN, signal)) === 'aborted') throw abortError(signal, this.#what);
+      if ((await sleep(LOCK_RETRY_INTERVAL, signal)) === 'aborted') throw abortError(signal, this.#what);
     }
   }
 

@@ -10,17 +10,17 @@ import { formatDuration } from '../../util/durations.js';
  * How long to wait for commits to start blocking after pgcm has set the barrier. The barrier is a value of
  * synchronous_standby_names that names the standbys but can never be satisfied (see synchronous-names.ts). Commits
  * block once the checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new
- * value only afterwards. Until then, commits are still acknowledged, so a long timeout does not hurt clients.
+ * value only afterwards. Until then, PostgreSQL still acknowledges commits, so this long timeout does not hurt clients.
  */
-const NOT_WAITING_YET: Milliseconds = 60_000;
-const NEXT_ROW: Milliseconds = 25;
+const BARRIER_LIMIT: Milliseconds = 60_000;
+const TEST_COMMIT_INTERVAL: Milliseconds = 25;
 
 /** The timeout for steps that run while commits are blocked. It is short, because clients notice the wait. */
-const WAITING: Milliseconds = 1_500;
-const LOOK_AGAIN: Milliseconds = 2;
+const BLOCKED_LIMIT: Milliseconds = 1_500;
+const POLL_INTERVAL: Milliseconds = 2;
 
 /**
- * Whether every synchronous walsender has loaded the barrier, and belongs to one of `standbys`.
+ * Whether every synchronous walsender (sync_priority > 0) has loaded the barrier and serves one of `standbys`.
  */
 export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet<string>): boolean {
   return walsenders.every(({ place, name }) => place === 0 || (followsBarrier(place) && standbys.has(name)));
@@ -31,7 +31,7 @@ export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet
  * synchronous_standby_names.
  */
 export async function untilBarrierInUse(session: ReplicationSession, signal: AbortSignal): Promise<void> {
-  await until('every walsender uses the new synchronous_standby_names', WAITING, signal, async () =>
+  await until('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
     isBarrierInUse(await session.look(signal)),
   );
 }
@@ -41,13 +41,13 @@ export function isBarrierInUse({ walsenders }: ReplicationLook): boolean {
   return walsenders.every(({ place }) => place === 0 || followsBarrier(place));
 }
 
-/** Waits until every synchronous walsender has loaded the barrier and belongs to one of `standbys`. */
+/** Waits until every synchronous walsender has loaded the barrier and serves one of `standbys`. */
 export async function settle(
   session: ReplicationSession,
   standbys: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<void> {
-  await until('every walsender uses the new synchronous_standby_names', WAITING, signal, async () =>
+  await until('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
     isSettled(await session.look(signal), standbys),
   );
 }
@@ -62,10 +62,10 @@ export async function goOn(
   standbys: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<void> {
-  const end = monotonic() + WAITING;
+  const end = monotonic() + BLOCKED_LIMIT;
   const follow = ({ walsenders }: ReplicationLook): boolean =>
     walsenders.every(({ name, place }) => !standbys.has(name) || followsList(place));
-  while (!follow(await session.look(signal)) && monotonic() < end) await pause(LOOK_AGAIN, signal);
+  while (!follow(await session.look(signal)) && monotonic() < end) await pause(POLL_INTERVAL, signal);
   await session.writeRecord(signal);
 }
 
@@ -74,8 +74,9 @@ export async function goOn(
  * them.
  *
  * The function commits a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block
- * this commit. Once the standbys have flushed its WAL, the function does the same with a second test transaction. If
- * both commits are still blocked after that, this proves that no walsender can still release a commit.
+ * this commit. The function waits until the standbys have flushed the WAL of this transaction. Then it repeats both
+ * steps with a second test transaction. If both commits are still blocked at the end, no walsender can release commits
+ * any more. So every acknowledged commit is in the WAL that the standbys have flushed.
  *
  * @param isMember whether a walsender really belongs to the member whose name it uses
  * @throws PgcmError with the code `timed-out`, `aborted` or `conflict`, or any error that `session` throws
@@ -88,7 +89,7 @@ export async function prove(
   signal: AbortSignal,
 ): Promise<Proof> {
   const since = await untilItWaits(session, first, standbys, signal);
-  const end = monotonic() + WAITING;
+  const end = monotonic() + BLOCKED_LIMIT;
   const left = (): Milliseconds => Math.max(1, end - monotonic());
   await untilFlushed(session, standbys, isMember, left(), signal);
   await second.commit(signal);
@@ -118,16 +119,16 @@ async function untilItWaits(
   standbys: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<Milliseconds> {
-  const end = monotonic() + NOT_WAITING_YET;
+  const end = monotonic() + BARRIER_LIMIT;
   while (monotonic() < end) {
     const since = monotonic();
     await row.commit(signal);
-    while (!row.acknowledged && monotonic() - since < WAITING) {
+    while (!row.acknowledged && monotonic() - since < BLOCKED_LIMIT) {
       if ((await session.waiting([row.pid], signal)).has(row.pid)) return since;
-      await pause(LOOK_AGAIN, signal);
+      await pause(POLL_INTERVAL, signal);
     }
     if (!row.acknowledged) break;
-    await pause(NEXT_ROW, signal);
+    await pause(TEST_COMMIT_INTERVAL, signal);
     const { walsenders } = await session.look(signal);
     const gone = [...standbys].find((name) => !walsenders.some((one) => one.name === name));
     if (gone !== undefined)
@@ -139,15 +140,15 @@ async function untilItWaits(
   throw new PgcmError(
     'timed-out',
     row.acknowledged
-      ? `${formatDuration(NOT_WAITING_YET)} after pgcm changed synchronous_standby_names, commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
-      : `a test transaction has not ended within ${formatDuration(WAITING)}, but PostgreSQL does not report it as waiting for a standby`,
+      ? `${formatDuration(BARRIER_LIMIT)} after pgcm changed synchronous_standby_names, commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
+      : `a test transaction has not ended within ${formatDuration(BLOCKED_LIMIT)}, but PostgreSQL does not report it as waiting for a standby`,
   );
 }
 
 /**
- * Waits until the standbys have flushed everything that this primary has flushed so far. Counts only WAL that this
- * primary has sent, because a diverged standby may report a higher position from an old timeline (see hasDiverged in
- * domain/replication.ts).
+ * Waits until the standbys have flushed everything that this primary has flushed so far. A diverged standby may report
+ * a flush position that belongs to an old timeline. So a reported position counts only as far as this primary has sent
+ * WAL to that standby (see hasDiverged in domain/replication.ts).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(
@@ -191,7 +192,7 @@ async function until(
   const end = monotonic() + within;
   while (!(await isTrue())) {
     if (monotonic() > end) throw new PgcmError('timed-out', `timed out waiting until ${what}`);
-    await pause(LOOK_AGAIN, signal);
+    await pause(POLL_INTERVAL, signal);
   }
 }
 

@@ -19,7 +19,7 @@ export class ReplicationLog {
     this.#log = log;
   }
 
-  /** The total time for which commits were blocked while pgcm made standbys eligible for promotion. */
+  /** How long commits were blocked in total while pgcm added standbys to the members that may be promoted. */
   get held(): Milliseconds {
     return this.#held;
   }

@@ -7,7 +7,7 @@ import { settingInMs, textOf, type Connection, type Row } from '../client/connec
  * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
  * pg_stat_replication, which also joins pg_authid.
  */
-const LOOK = `
+const REPLICATION_QUERY = `
   SELECT current_setting('synchronous_standby_names') AS names, pg_current_wal_flush_lsn()::text AS flushed,
          ${settingInMs('wal_receiver_status_interval')} AS status_interval,
          a.pid, a.backend_start::text AS started, a.application_name AS name, host(a.client_addr) AS address,
@@ -20,7 +20,7 @@ const LOOK = `
 
 /** Reads the primary's replication settings, flush position and walsenders. `what` names the server in errors. */
 export async function readReplicationLook(connection: Connection, what: string): Promise<ReplicationLook> {
-  const rows = await connection.query(LOOK);
+  const rows = await connection.query(REPLICATION_QUERY);
   const [first] = rows;
   const flushed = positionOf(first?.['flushed']);
   if (first === undefined || flushed === undefined) {

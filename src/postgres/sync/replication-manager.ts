@@ -45,10 +45,10 @@ export interface ReplicationManagerOptions {
 /** The time between two checks of the walsenders. */
 const INTERVAL: Milliseconds = 120;
 /** How often to check whether this node is the primary. The check only reads cached values. */
-const WAITING_FOR_ROLE: Milliseconds = 50;
-const IDLE: Milliseconds = 1_000;
-/** If PostgreSQL closes the session, it might be shutting down. So pgcm waits this long before it reconnects. */
-const STOPS_WITHIN: Milliseconds = 250;
+const ROLE_CHECK_INTERVAL: Milliseconds = 50;
+const IDLE_INTERVAL: Milliseconds = 1_000;
+/** How long to wait before reconnecting after PostgreSQL closed the session. PostgreSQL might be shutting down. */
+const RECONNECT_DELAY: Milliseconds = 250;
 const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 
 type Own = EntitlementReading & { readonly kind: 'record' };
@@ -87,8 +87,8 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether the record in etcd names this node as the primary, with the current timeline of its PostgreSQL. False while
-   * any member is being promoted.
+   * Whether the record in etcd names this node as the primary, and has the same timeline as the local PostgreSQL. False
+   * while any member is being promoted.
    * @param system the system identifier of this node's PostgreSQL, if known
    */
   confirms(system: string | undefined): boolean {
@@ -139,8 +139,8 @@ export class ReplicationManager implements Service {
     for (let failures = 0; !aborted();) {
       this.#options.onTurn?.();
       try {
-        if (await this.#isOurs(signal)) await this.#manage(signal, () => (failures = 0));
-        else await this.#known.changed(this.#patience(), signal);
+        if (await this.#isRecordedPrimary(signal)) await this.#manage(signal, () => (failures = 0));
+        else await this.#known.changed(this.#checkInterval(), signal);
       } catch (error) {
         if (aborted()) return;
         this.#log.problem(error);
@@ -150,18 +150,18 @@ export class ReplicationManager implements Service {
     }
   }
 
-  #patience(): Milliseconds {
-    return this.#own() === undefined ? IDLE : WAITING_FOR_ROLE;
+  #checkInterval(): Milliseconds {
+    return this.#own() === undefined ? IDLE_INTERVAL : ROLE_CHECK_INTERVAL;
   }
 
-  async #isOurs(signal: AbortSignal): Promise<boolean> {
+  async #isRecordedPrimary(signal: AbortSignal): Promise<boolean> {
     if (this.#known.value?.kind !== 'record') return false;
     if (this.#self === '') {
       this.#self = await this.#options.localName(signal);
       this.#checkConfirmed();
     }
     const own = this.#own();
-    // On a standby, `own` and `role.timeline` may both be undefined. They must not count as equal.
+    // On a standby, `own` and `role.timeline` may both be undefined. The result must then be false.
     return own !== undefined && own.record.timeline === this.#options.role.timeline;
   }
 
@@ -187,8 +187,8 @@ export class ReplicationManager implements Service {
   async #manage(signal: AbortSignal, onSuccess: () => void): Promise<void> {
     const session = await this.#options.replication.connect(signal);
     try {
-      if (!this.#isOf(session)) {
-        await this.#known.changed(WAITING_FOR_ROLE, signal);
+      if (!this.#matchesRecord(session)) {
+        await this.#known.changed(ROLE_CHECK_INTERVAL, signal);
         return;
       }
       await session.lock(signal);
@@ -197,7 +197,7 @@ export class ReplicationManager implements Service {
       const updater = this.#updater(session);
       while (!signal.aborted) {
         const own = this.#own();
-        if (own === undefined || !this.#isOf(session)) break;
+        if (own === undefined || !this.#matchesRecord(session)) break;
         this.#options.onTurn?.();
         const hasMore = !this.#mustWait(own) && (await updater.turn(own, signal));
         onSuccess();
@@ -212,7 +212,7 @@ export class ReplicationManager implements Service {
       if (!session.ended || !this.#manages) throw error;
       this.#manages = false;
       this.#log.leaves(describeError(error));
-      await this.#known.changed(STOPS_WITHIN, signal);
+      await this.#known.changed(RECONNECT_DELAY, signal);
     } finally {
       this.#manages = false;
       session.close();
@@ -220,8 +220,8 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether another member is being promoted. If this manager changed the record now, that member's compare-and-swap in
-   * etcd would fail.
+   * Whether another member is being promoted. That member is about to update the record with a compare-and-swap, which
+   * would fail if this manager changed the record first. The manager waits for `CLAIM_VALID` at most.
    */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
@@ -245,7 +245,7 @@ export class ReplicationManager implements Service {
     });
   }
 
-  #isOf({ identity }: ReplicationSession): boolean {
+  #matchesRecord({ identity }: ReplicationSession): boolean {
     const own = this.#own()?.record;
     return !identity.inRecovery && identity.timeline === own?.timeline && identity.system === own.system;
   }

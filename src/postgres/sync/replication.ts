@@ -48,7 +48,7 @@ export class PostgresReplication implements ReplicationControl {
  * Begins a test transaction, whose COMMIT shows whether commits wait for standbys. A commit can wait only if its
  * transaction has an XID and has written WAL. The logical message ensures both, without changing any data.
  */
-const WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
+const BEGIN_TEST_WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
 
 class CommittedRow implements TestRow {
   readonly #connection: Connection;
@@ -78,10 +78,10 @@ class CommittedRow implements TestRow {
   }
 
   async commit(signal: AbortSignal): Promise<void> {
-    await this.#connection.withTimeout(signal, () => this.#connection.query(WRITE));
+    await this.#connection.withTimeout(signal, () => this.#connection.query(BEGIN_TEST_WRITE));
     this.#acknowledged = false;
-    // Here, `acknowledged` only means that the COMMIT no longer waits for standbys, so a failed COMMIT counts too. If
-    // the server never answers, the caller closes the connection.
+    // `acknowledged` only means that the COMMIT no longer waits for standbys. So a failed COMMIT also sets it to true.
+    // If the server never answers, the caller closes the connection.
     const onAnswer = (): void => void (this.#acknowledged = true);
     this.#connection.query('COMMIT').then(onAnswer, onAnswer);
   }

@@ -5,17 +5,17 @@ import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay } from '../../util/retry.js';
 
-/** How long a connected standby may take to catch up and start streaming before it counts as gone. */
+/** A connected standby counts as gone if it has not caught up and started streaming within this time. */
 const CATCHES_UP_WITHIN: Milliseconds = 1_000;
 
 /**
  * The maximum lag, in bytes, at which pgcm makes a standby synchronous and eligible for promotion. The lag must be
  * small, because commits stall until a new synchronous standby has caught up.
  */
-const MOST_LAG = 16n * 1_024n ** 2n;
+const MAX_LAG = 16n * 1_024n ** 2n;
 
 /** The backoff between attempts to make a standby synchronous. It is needed because each attempt stalls commits. */
-const AGAIN = { min: 1_000, max: 30_000 } satisfies Record<string, Milliseconds>;
+const RETRY_BACKOFF = { min: 1_000, max: 30_000 } satisfies Record<string, Milliseconds>;
 
 interface Failures {
   readonly walsender: number;
@@ -28,11 +28,13 @@ export class Standbys {
   readonly #self: string;
   readonly #addressOf: (member: string) => Address | undefined;
   readonly #onRefused: (name: string, why: string) => void;
-  readonly #away = new Map<string, Milliseconds>();
+  readonly #notStreamingSince = new Map<string, Milliseconds>();
   readonly #failures = new Map<string, Failures>();
   readonly #refused = new LogOnce();
 
-  /** @param onRefused called if a streaming standby is rejected as a candidate, once per standby and reason */
+  /**
+   * @param onRefused called if a streaming standby is rejected as a candidate. Repeats of the same reason are skipped.
+   */
   constructor(
     self: string,
     addressOf: (member: string) => Address | undefined,
@@ -49,7 +51,8 @@ export class Standbys {
    */
   there(names: readonly string[], look: ReplicationLook, now: Milliseconds): ReadonlySet<string> {
     const there = names.filter((name) => this.#isThere(name, look, now));
-    for (const name of this.#away.keys()) if (!names.includes(name)) this.#away.delete(name);
+    for (const name of this.#notStreamingSince.keys())
+      if (!names.includes(name)) this.#notStreamingSince.delete(name);
     return new Set(there);
   }
 
@@ -57,17 +60,17 @@ export class Standbys {
     const own = walsenders.filter((one) => one.name === name && this.isMember(one) && !hasDiverged(one));
     if (own.length === 0) return false;
     if (own.some(({ state }) => state === 'streaming')) {
-      this.#away.delete(name);
+      this.#notStreamingSince.delete(name);
       return true;
     }
-    const since = this.#away.get(name) ?? now;
-    this.#away.set(name, since);
+    const since = this.#notStreamingSince.get(name) ?? now;
+    this.#notStreamingSince.set(name, since);
     return now - since < CATCHES_UP_WITHIN;
   }
 
   /**
-   * Whether this walsender really serves the member given in its application_name. Commits must never wait for another
-   * standby that uses the same name.
+   * Whether this walsender really serves the member given in its application_name. A different server could connect
+   * under the same name, and commits must never wait for that server.
    */
   isMember({ name, address, slot }: Walsender): boolean {
     const expected = this.#addressOf(name);
@@ -90,7 +93,7 @@ export class Standbys {
     const why = this.#whyUnfit(walsender, look);
     if (why === undefined) this.#refused.settle(name);
     else if (this.#refused.isNew(name, why)) this.#onRefused(name, why);
-    const lags = look.flushed - flushed > MOST_LAG;
+    const lags = look.flushed - flushed > MAX_LAG;
     const failed = this.#failures.get(name);
     return why === undefined && !lags && (failed?.walsender !== pid || now >= failed.notBefore);
   }
@@ -106,7 +109,7 @@ export class Standbys {
     if (!isSameHost(address, expected))
       return `it connects from ${address ?? 'a unix socket'}, and not from its address ${expected}`;
     if (hasDiverged(walsender)) {
-      return 'it has WAL of an older timeline that this primary never had. Rewind or rebuild this standby first';
+      return 'it has WAL that this primary never had, from an older timeline. Rewind or rebuild this standby first';
     }
     if (slot !== slotOf(name))
       return `it must use the replication slot ${slotOf(name)}, but uses ${slot === undefined ? 'no slot' : `the slot ${slot}`}`;
@@ -122,7 +125,7 @@ export class Standbys {
     const walsender = look.walsenders.find((one) => one.name === name)?.pid ?? 0;
     const before = this.#failures.get(name);
     const count = before?.walsender === walsender ? before.count + 1 : 0;
-    this.#failures.set(name, { walsender, count, notBefore: now + backoffDelay(count, AGAIN) });
+    this.#failures.set(name, { walsender, count, notBefore: now + backoffDelay(count, RETRY_BACKOFF) });
   }
 
   succeeded(name: string): void {

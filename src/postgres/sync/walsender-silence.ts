@@ -5,30 +5,30 @@ import type { Milliseconds } from '../../domain/time.js';
  * If a standby has WAL to acknowledge but sends no reply for this long, it is dead, frozen or cut off. A healthy
  * standby replies after every flush.
  */
-const SILENT: Milliseconds = 2_000;
+const SILENCE_TIMEOUT: Milliseconds = 2_000;
 /**
- * WAL must have gone unacknowledged for this long before the SILENT timeout applies. An idle standby rarely replies, so
- * it would otherwise time out as soon as the primary writes again.
+ * SILENCE_TIMEOUT applies only after WAL has gone unacknowledged for this long. An idle standby rarely replies, so its
+ * last reply can be old. Without this delay, the standby would time out as soon as the primary writes again.
  */
-const OUTSTANDING: Milliseconds = 1_500;
+const MIN_UNACKNOWLEDGED_TIME: Milliseconds = 1_500;
 
 /**
  * If two calls of `update` are further apart than this, pgcm itself may have hung, so all timers are reset.
  */
-const CONTINUOUS: Milliseconds = 500;
+const MAX_UPDATE_GAP: Milliseconds = 500;
 
 interface Seen {
   readonly reply: string;
   /**
-   * When this process first saw the last reply. The time in the reply is not used, because it comes from the clock of
-   * the standby.
+   * When this process noticed the standby's most recent reply. The time in the reply is not used, because it comes from
+   * the clock of the standby.
    */
   readonly repliedAt: Milliseconds;
   /** When the standby fell behind the primary, or undefined if it is caught up. */
   readonly lackingSince: Milliseconds | undefined;
   /**
-   * Whether `update` has already returned this walsender. The caller terminates each returned walsender, which can take
-   * a moment to exit.
+   * Whether `update` has already returned this walsender. The caller then terminates the walsender, but it can take a
+   * moment to exit. This flag keeps `update` from returning it twice.
    */
   readonly isReported: boolean;
 }
@@ -42,7 +42,7 @@ export class WalsenderSilence {
 
   /** @returns the walsenders that have just been found silent, and for how long they have been silent */
   update(look: ReplicationLook, now: Milliseconds): ReadonlyMap<Walsender, Milliseconds> {
-    const before = now - this.#lookedAt > CONTINUOUS ? new Map<string, Seen>() : this.#seen;
+    const before = now - this.#lookedAt > MAX_UPDATE_GAP ? new Map<string, Seen>() : this.#seen;
     this.#lookedAt = now;
     this.#seen = new Map();
     const silent = new Map<Walsender, Milliseconds>();
@@ -81,7 +81,7 @@ function seenNow(
  */
 function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationLook, now: Milliseconds): boolean {
   const silence = now - repliedAt;
-  const lacks = lackingSince !== undefined && now - lackingSince >= OUTSTANDING;
-  if (lacks && silence >= SILENT) return true;
-  return look.statusInterval > 0 && silence >= SILENT + 2 * look.statusInterval;
+  const lacks = lackingSince !== undefined && now - lackingSince >= MIN_UNACKNOWLEDGED_TIME;
+  if (lacks && silence >= SILENCE_TIMEOUT) return true;
+  return look.statusInterval > 0 && silence >= SILENCE_TIMEOUT + 2 * look.statusInterval;
 }

@@ -25,8 +25,8 @@ export interface OutputUpdaterOptions {
    */
   readonly backoff?: Backoff;
   /**
-   * How often to check that the generated file is up to date (default: every 3 s). It can become outdated when the
-   * standbys change.
+   * How often to check that the generated file is up to date (default: every 3 s). The file can become outdated when
+   * the standbys change.
    */
   readonly lookInterval?: Milliseconds;
 }

@@ -22,7 +22,8 @@ export class TemplatedOutput implements Output {
   readonly name: string;
   readonly #options: OutputSettings;
   /**
-   * The path of a marker file that exists while a reload is pending, so that the reload still happens if pgcm restarts.
+   * The path of a marker file, which exists while a reload is pending. If pgcm restarts in the meantime, the marker
+   * tells it that it still has to run the reload.
    */
   readonly #marker: string;
   #template: TemplateFile | undefined;
@@ -44,7 +45,7 @@ export class TemplatedOutput implements Output {
     const { file, owner, mode, timeout } = this.#options;
     const { template, staleTemplate } = await this.#readTemplate(signal);
     const text = template.render(view);
-    // If this attempt fails, pgcm does not know which text the file contains.
+    // Forget the old content now: if this attempt fails, the file could contain the old text or the new text.
     this.#applied = undefined;
     const attributes = { ...(this.#owner ??= await findOwner(owner, timeout, signal)), mode };
     // Twice the timeout: once for writing the file, and once for the `check` command.
@@ -69,7 +70,7 @@ export class TemplatedOutput implements Output {
     return { template: this.#template.template, staleTemplate };
   }
 
-  /** Runs the user's `check` command on the new config file before it replaces the old one. */
+  /** Runs the user's `check` command on the new config file, while the old file is still in place. */
   async #check(temporary: string, signal: AbortSignal): Promise<void> {
     const { check, timeout, file, reload } = this.#options;
     try {

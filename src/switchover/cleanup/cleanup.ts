@@ -27,7 +27,7 @@ import { forgetProxy, releaseNodes, releaseProxies, removeMove } from './removal
 
 export interface CleanupOptions {
   readonly lockTimeout: Milliseconds;
-  /** How long a node or a proxy may take to release its clients. */
+  /** How long a node or a proxy may take to resume its paused clients. */
   readonly resumeTimeout: Milliseconds;
   /** How long the cluster manager may take to remove a request to move the primary. */
   readonly moveTimeout: Milliseconds;
@@ -52,8 +52,9 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, the command takes the lock under the id of
-   * a dead run (a `pgcm failover` process that has died). The id in `self` is used only if no dead run is known.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, `pgcm cleanup` replaces `self.id` with the
+   * id of the dead run that it cleans up after. (A run is one `pgcm failover` process.) `self.id` is used only if no
+   * dead run is known.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -63,21 +64,22 @@ export interface CleanupContext {
 }
 
 /** How long to wait for nodes and proxies to report their new state after the clean-up. */
-const SETTLE: Milliseconds = 3_000;
-const LOOK_INTERVAL: Milliseconds = 200;
+const VERIFY_TIMEOUT: Milliseconds = 3_000;
+const VERIFY_INTERVAL: Milliseconds = 200;
 
 const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
- * The time limit for finding out whether the lock holder is alive, that is, whether it still renews its etcd lease.
- * This can take 30 s if the holder is pgsql-cluster-manager (the predecessor of pgcm), which uses a 60 s lease.
+ * The time limit for finding out whether the lock holder is alive. A holder is alive if it still renews its etcd lease.
+ * The check can take 30 s if the holder is pgsql-cluster-manager (the predecessor of pgcm), which uses a 60 s lease.
  */
-const LONGEST_LOOK: Milliseconds = 45_000;
+const LIVENESS_TIMEOUT: Milliseconds = 45_000;
 
 /**
  * Removes what dead runs of `pgcm failover` have left behind: locks, pauses, and requests to move the primary. For each
- * dead run, pgcm takes the failover lock under the id of that run, and cleans up on its behalf. A frozen run also
- * counts as dead. If it wakes up, it can do no harm, because it has lost the lock.
+ * dead run, pgcm takes the failover lock under the id of that run, and cleans up on its behalf. A frozen process also
+ * counts as dead, because it does not renew its etcd lease. If that process wakes up, it has lost the lock and can do
+ * no harm.
  *
  * @returns what could not be removed; empty if everything was removed
  * @throws PgcmError `refused` if a failover is running. In that case, the clean-up stops and changes nothing more.
@@ -129,9 +131,9 @@ function runsIn(facts: Facts): readonly string[] {
 
 /**
  * Removes the failover lock if its holder is dead. The lock may then pass to another dead run that was queued for it.
- * So this is repeated until nobody holds the lock.
- * @returns the ids of the dead runs. A run is left out if its lock contains no id.
- * @throws PgcmError `refused` if a run is alive
+ * So this function repeats the removal until nobody holds the lock.
+ * @returns the ids of the dead runs, except for runs that stored no id in the lock
+ * @throws PgcmError `refused` if a lock holder is alive
  */
 async function removeDeadLocks(
   { view, say }: CleanupContext,
@@ -143,11 +145,11 @@ async function removeDeadLocks(
     if (found === undefined) return ids;
     const holder = describeHolder(found);
     const what = `finding out whether ${holder} is alive`;
-    const outcome = await runWithDeadline(what, LONGEST_LOOK, signal, (on) => view.removeDead(found, on));
+    const outcome = await runWithDeadline(what, LIVENESS_TIMEOUT, signal, (on) => view.removeDead(found, on));
     if (outcome === 'alive') {
       throw new PgcmError(
         'refused',
-        `${holder} is running and holds the failover lock, so pgcm cleanup changes nothing now; ${WAIT}`,
+        `${holder} is running and holds the failover lock, so pgcm cleanup changes nothing now; ${WAIT_ADVICE}`,
       );
     }
     if (found.holder !== undefined) ids.push(found.holder.id);
@@ -159,7 +161,7 @@ async function removeDeadLocks(
   }
 }
 
-const WAIT = 'wait until that failover ends, because it cleans up by itself';
+const WAIT_ADVICE = 'wait until that failover ends, because it cleans up by itself';
 
 interface Authority {
   readonly held: HeldLock;
@@ -167,9 +169,9 @@ interface Authority {
 }
 
 /**
- * Cleans up after one dead run, while holding the lock under its id. First removes the run's request to move the
- * primary, if there is one, and then resumes the paused clients. If the request cannot be removed, the clients stay
- * paused, because the primary may be about to stop.
+ * Cleans up after one dead run, and holds the failover lock under the id of that run meanwhile. First removes the run's
+ * request to move the primary, if there is one. Then resumes the paused clients. If the request cannot be removed, the
+ * clients stay paused, because the primary may be about to stop.
  */
 async function cleanUpAfter(
   context: CleanupContext,
@@ -181,7 +183,7 @@ async function cleanUpAfter(
   const held = await acquire(context, run, signal);
   const authority = { held, mandate: { switchover: run, lockRevision: held.revision } };
   const releases = [...more, () => releaseProxies(context, run, facts, held, signal)];
-  // removeMove throws an error only if the signal is aborted.
+  // removeMove throws only if the signal is aborted. Catch that error, so that the lock is still released below.
   const isRemoved = await removeMove(context, authority.mandate, facts, signal).catch(() => false);
   const outcomes = isRemoved ? await Promise.allSettled(releases.map((part) => part(authority))) : [];
   for (const outcome of outcomes) {
@@ -207,7 +209,7 @@ async function acquire(
   } catch (cause) {
     signal.throwIfAborted();
     if (!hasCode(cause, 'lock-held')) throw cause;
-    throw new PgcmError('refused', `a new failover has begun: ${WAIT}`, { cause });
+    throw new PgcmError('refused', `a new failover has begun: ${WAIT_ADVICE}`, { cause });
   }
 }
 
@@ -232,7 +234,7 @@ async function verify(context: CleanupContext, signal: AbortSignal): Promise<voi
     const facts = await look(context, signal);
     remaining = [...unknownIn(facts), ...leftovers(facts, () => true).map(({ text }) => text)];
     if (remaining.length === 0) return;
-  } while (monotonic() - startedAt < SETTLE && (await sleep(LOOK_INTERVAL, signal)) === 'elapsed');
+  } while (monotonic() - startedAt < VERIFY_TIMEOUT && (await sleep(VERIFY_INTERVAL, signal)) === 'elapsed');
   signal.throwIfAborted();
   for (const text of remaining) context.say({ kind: 'left', text });
 }

@@ -11,7 +11,7 @@ import type { CleanupContext } from './cleanup.js';
  * To make the proxies resume their clients, `pgcm cleanup` writes an `abort` request to etcd. The request stays there
  * for at least this long, so that every proxy sees it.
  */
-const SHOWN: Milliseconds = 500;
+const MIN_ABORT_REQUEST_LIFETIME: Milliseconds = 500;
 
 /**
  * Resumes the PgBouncers on all Postgres nodes, without changing the server that they point to.
@@ -67,7 +67,7 @@ export async function releaseProxies(
   // Wait even if no proxy reports a pause: one may be just about to pause, and must also see the `abort` request.
   const [late] = await Promise.all([
     waitUntilRunning(context, run, resumeTimeout, signal),
-    sleep(SHOWN, signal),
+    sleep(MIN_ABORT_REQUEST_LIFETIME, signal),
   ]);
   for (const { id } of holding.filter((one) => !late.includes(one.id))) {
     say({
@@ -76,7 +76,7 @@ export async function releaseProxies(
     });
   }
   for (const id of late) {
-    const text = `proxy ${id} has not resumed its clients within ${formatDuration(resumeTimeout)}; these clients continue after the pause-expiry of switchover ${run}`;
+    const text = `proxy ${id} has not resumed its clients within ${formatDuration(resumeTimeout)}; these clients continue after the pause-expiry timeout of switchover ${run}`;
     say({ kind: 'left', text });
   }
   await requests.clear(held, signal);
@@ -110,11 +110,12 @@ async function waitUntilRunning(
 }
 
 /**
- * Removes a leftover request to move the primary from the cluster manager. A killed `pgcm failover` can leave such a
- * request behind. `mandate` contains the id of its switchover. Any reachable node can remove the request.
- * @returns true if clients can be resumed, or false if the primary might still move. The result is also true if no node
- * answers and pgcm knows of no request. This lets an administrator release the clients even while `pgcm supervise` is
- * down on all nodes.
+ * Tells the cluster manager to drop a request to move the primary. A killed `pgcm failover` can leave such a request
+ * behind. Any reachable node can remove the request.
+ * @param mandate contains the id of the switchover that made the request
+ * @returns true if clients can be resumed, or false if the primary might still move. If no node answers and pgcm knows
+ * of no request, the result is true. So an administrator can resume the clients even while `pgcm supervise` is down on
+ * all nodes.
  */
 export async function removeMove(
   { options, say }: CleanupContext,
@@ -127,8 +128,8 @@ export async function removeMove(
   const what = `the request of switchover ${switchover} to move the primary`;
   const failures: string[] = [];
   const answers = facts.nodes.filter(({ inspection }) => inspection.kind === 'answer');
-  // The cluster manager may be carrying out a move that it does not list. So pgcm calls `unmigrate` even if no move is
-  // listed.
+  // Call `unmigrate` (cancel the move) even if the cluster manager does not list this move. An unlisted move may still
+  // be in progress.
   for (const { api } of new Set([...answers, ...(isListed ? facts.nodes : [])])) {
     try {
       await api.unmigrate(mandate, options.moveTimeout, signal);
@@ -145,7 +146,7 @@ export async function removeMove(
   const end = isListed
     ? `${what} is still in the cluster manager; pgcm supervise removes this request within a minute; if pgcm supervise is down, the request expires after 10 min; `
     : '';
-  const text = `${end}the primary may still be moved, so clients stay paused until pause-expiry; to try again, run: pgcm cleanup`;
+  const text = `${end}the primary may still be moved, so clients stay paused until the pause-expiry timeout; to try again, run: pgcm cleanup`;
   say({ kind: 'left', text: `${text}; the errors were: ${failures.join('; ')}` });
   return false;
 }

@@ -10,10 +10,10 @@ import { apiOf, insist, mandateOf } from '../nodes.js';
 import type { Step } from '../pipeline.js';
 
 /**
- * The switchover step that runs two checkpoints on the old primary. When that primary shuts down, it writes all dirty
- * pages while clients wait. A checkpoint before the pause leaves few dirty pages. That checkpoint can take a long time,
- * so a second one flushes the pages that were dirtied in the meantime. If a checkpoint fails, the switchover continues,
- * because the only harm is a longer pause.
+ * The switchover step that runs two checkpoints on the old primary. Later, clients wait while the old primary shuts
+ * down and writes all dirty pages. A checkpoint before the pause leaves few dirty pages to write. The first checkpoint
+ * can take a long time, so a second one flushes the pages that were dirtied in the meantime. If a checkpoint fails, the
+ * switchover continues, because the only harm is a longer pause.
  */
 export const checkpoint: Step<SwitchoverContext> = {
   name: 'checkpoint',

@@ -25,8 +25,8 @@ export const migrate: Step<SwitchoverContext> = {
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
-    // If this process was frozen, its switchover lock in etcd may have expired unnoticed. The `lost` getter checks the
-    // clock, so it detects this case.
+    // If this process was frozen, its failover lock in etcd may have expired unnoticed. Reading `lost` detects such an
+    // expiry, because the getter checks the clock.
     const lost = context.held?.lost;
     if (lost?.aborted === true) throw abortError(lost, 'migrate');
     await move(context);
@@ -50,8 +50,8 @@ async function move(context: SwitchoverContext): Promise<void> {
 }
 
 /**
- * The total time allowed for requesting the move. The nodes get one `moveTimeout` to answer. If they do not, pgcm gets
- * another to find out whether the move has begun anyway.
+ * The total time allowed for requesting the move. The nodes have `moveTimeout` to answer. If no node answers, pgcm has
+ * a second `moveTimeout` to find out whether the move has begun anyway.
  */
 function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
   return 2 * moveTimeout;
@@ -74,7 +74,7 @@ const refusals = [
 const HEAD_START: Milliseconds = 1_000;
 
 /** If less than this time is left before the deadline, pgcm asks no more nodes: they would answer too late. */
-const ENOUGH_TO_ASK: Milliseconds = 100;
+const MIN_TIME_TO_ANSWER: Milliseconds = 100;
 
 async function requestMove(context: SwitchoverContext): Promise<Located> {
   const { primary, target } = planOf(context);
@@ -90,8 +90,8 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
  * keeps retrying until moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
  *
  * A process that did not answer may still have sent the request to the cluster manager. The retry can then fail with
- * `no-primary`, because the move is already under way. So pgcm treats the request as accepted, and waits for the target
- * to become the primary.
+ * `no-primary`, because the move is already under way. So after an unanswered request, pgcm does not take this error as
+ * a refusal. It treats the request as accepted, and waits for the target to become the primary.
  */
 async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<Located> {
   const { log, options } = context;
@@ -122,8 +122,8 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Sends the move request to `pgcm supervise` on the nodes, trying the primary's node first. It is safe to ask several
- * nodes: the request contains the target and the switchover id, so they all forward the same move to the cluster
+ * Sends the move request to `pgcm supervise` on the nodes, starting with the primary's node. It is safe to ask several
+ * nodes. The request contains the target and the switchover id, so every node forwards the same move to the cluster
  * manager.
  */
 async function requestThroughNodes(context: SwitchoverContext): Promise<Located> {
@@ -143,8 +143,8 @@ async function requestThroughNodes(context: SwitchoverContext): Promise<Located>
   try {
     return await runWithDeadline('migrate', requestTimeout(options), new AbortController().signal, work);
   } catch (error) {
-    // If every node that was asked has refused, the primary will definitely not move. But a node that did not answer
-    // may have forwarded the request to the cluster manager.
+    // The move is ruled out only if every node that pgcm asked has refused. A node that did not answer may have
+    // forwarded the request to the cluster manager.
     const certain = failures.length === asked.length && failures.every((one) => hasCode(one, ...refusals));
     if (certain) context.move = { kind: 'not-begun' };
     throw error;
@@ -166,7 +166,7 @@ async function firstAnswer<T>(
   const pending: Promise<{ readonly value: T } | undefined>[] = [];
   for (const api of apis) {
     if (failures.some((error) => !isSilence(error))) break;
-    if (pending.length > 0 && deadline - monotonic() < ENOUGH_TO_ASK) break;
+    if (pending.length > 0 && deadline - monotonic() < MIN_TIME_TO_ANSWER) break;
     const one = ask(api).then(
       (value) => ({ value }),
       (error: unknown) => {
@@ -189,8 +189,8 @@ function isSilence(error: unknown): boolean {
 }
 
 /**
- * Asks the cluster manager whether it received the request to move the primary. Perhaps the request arrived, and only
- * the answer was lost.
+ * Asks the cluster manager whether it received the request to move the primary. pgcm calls this function if no node has
+ * accepted the request: the request may have arrived, and only the answer may have been lost.
  */
 async function findRequestedMove(
   context: SwitchoverContext,

@@ -19,8 +19,7 @@ import { Watched } from '../watched.js';
 import { release } from './release.js';
 
 /**
- * This step waits this much longer than pause-timeout, so that a node that fails to pause has time to report the
- * reason.
+ * Extra time on top of pause-timeout. If a node cannot pause its clients, it needs this time to report why.
  */
 const GRACE: Milliseconds = 2_000;
 
@@ -42,7 +41,7 @@ export const pause: Step<SwitchoverContext> = {
   },
   async run(context, signal) {
     const { routes, proxies, options } = context;
-    // Opening a watch takes two round trips to etcd. Do it now, so that it does not prolong the pause.
+    // Opening a watch takes two round trips to etcd. Open the watches now, while clients are not yet paused.
     context.watched ??= {
       proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
       route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
@@ -58,8 +57,8 @@ export const pause: Step<SwitchoverContext> = {
 };
 
 /**
- * Looks for transactions that would delay the pause. An earlier step has already checked this, but new transactions may
- * have begun during the `checkpoint` step. With --terminate-blockers, pgcm also terminates old transactions.
+ * Looks for transactions that would delay the pause. An earlier step has already looked for them, but new ones may have
+ * begun during the `checkpoint` step. With --terminate-blockers, pgcm also terminates old transactions.
  * @throws PgcmError `refused` if a blocking transaction is still open and --force is not set
  */
 async function removeBlockers(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
@@ -187,7 +186,7 @@ async function pauseProxies(context: SwitchoverContext, signal: AbortSignal): Pr
   log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
 }
 
-/** Pauses the PgBouncers of a node that has no proxy. If they are already paused, this takes almost no time. */
+/** Pauses the PgBouncers of a node that has no proxy. Returns almost immediately if they are already paused. */
 async function pauseNode(
   context: SwitchoverContext,
   api: NodeApi,
@@ -199,15 +198,15 @@ async function pauseNode(
 }
 
 /**
- * How much of the pause to reserve for moving the primary. If the pause ended during the move, clients would see
- * errors.
+ * The time to reserve for moving the primary before the pause expires. If the pause ended during the move, clients
+ * would see errors.
  */
-const MOVE_TAKES: Milliseconds = 3_000;
+const TIME_RESERVED_FOR_MOVE: Milliseconds = 3_000;
 
 /**
- * Called right before the primary is moved. Checks that all clients are still paused, and that enough of the pause is
- * left. A restart of `pgcm supervise` or `pgcm proxy` would have ended the pause on that host. If this process has
- * stalled, the pause may be about to expire.
+ * Called right before the primary is moved. Checks that all clients are still paused, and that the pause will not
+ * expire too soon. A restart of `pgcm supervise` or `pgcm proxy` would have ended the pause on that host. If this
+ * process has stalled, the pause may be about to expire.
  * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary has not moved yet, so the
  * switchover can still be undone.
  */
@@ -230,7 +229,7 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
 function timeLeft(since: Milliseconds, expiry: Milliseconds | 'never'): Milliseconds | 'never' {
   if (expiry === 'never') return 'never';
   const left = Math.floor(since + expiry - monotonic());
-  if (left >= Math.min(MOVE_TAKES, expiry / 2)) return left;
+  if (left >= Math.min(TIME_RESERVED_FOR_MOVE, expiry / 2)) return left;
   throw new PgcmError(
     'timed-out',
     `the pause ends in ${formatDuration(Math.max(0, left))} (pause-expiry is ${formatDuration(expiry)}), ` +
@@ -243,11 +242,11 @@ function requireProxiesPaused({ watched, holder }: SwitchoverContext, pausing: P
   const waiting = new Set(
     listed.filter(({ pause }) => pause.kind === 'paused' && pause.request === holder.id).map(({ id }) => id),
   );
-  // A proxy that is not listed has probably stopped. In that case, it has resumed its clients.
+  // A proxy that is no longer registered in etcd has probably stopped. A proxy resumes its clients when it stops.
   const running = [...pausing.proxies].filter((id) => !waiting.has(id));
   if (running.length === 0) return;
   throw new PgcmError(
     'conflict',
-    `the clients of these proxies do not wait any more: ${running.join(', ')}; the log of pgcm proxy on their hosts shows the reason`,
+    `the clients of these proxies are no longer paused: ${running.join(', ')}; the log of pgcm proxy on their hosts shows the reason`,
   );
 }

@@ -14,8 +14,8 @@ import { bounded, type Step } from '../pipeline.js';
 const GRACE: Milliseconds = 3_000;
 
 /**
- * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down there, pgcm asks the cluster
- * manager to start it. pgcm skips this request if the WAL of the old and new primaries has diverged.
+ * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
+ * manager to start it, unless the node's WAL has diverged from the new primary.
  */
 export const rejoin: Step<SwitchoverContext> = bounded({
   name: reportedSteps.rejoin,

@@ -72,9 +72,8 @@ async function routeForClients(
 }
 
 /**
- * Finds the node at which clients can continue. If that is the old primary, pgcm first cancels its request to move the
- * primary. If the request stayed in place, the cluster manager could still demote the node after the clients have
- * returned to it.
+ * Finds the node at which clients can continue. If this node is the old primary, pgcm first tells the cluster manager
+ * to cancel the move. Otherwise the cluster manager could still demote the node after the clients have returned to it.
  */
 async function settledNode(context: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const first = await writableNode(context, signal);

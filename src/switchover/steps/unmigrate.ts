@@ -17,7 +17,7 @@ const RETRY_INTERVAL: Milliseconds = 200;
 export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',
   describe: () => 'ask the cluster manager to remove the request to move the primary',
-  // The nodes are asked one after another, and each node that is down costs a full moveTimeout.
+  // pgcm asks the nodes one after another. It may wait a full moveTimeout for each node that is down.
   timeout: ({ options, apis }) => options.moveTimeout * apis.length,
   async run(context, signal) {
     if (context.move.kind === 'not-begun') return;
@@ -32,7 +32,7 @@ export const unmigrate: Undo<SwitchoverContext> = {
   },
 };
 
-/** Asks the nodes in turn to remove the request to move the primary. Returns the first node that succeeds. */
+/** Asks one node after another to cancel the move in the cluster manager. Returns the first node that succeeds. */
 async function removeThrough(
   context: SwitchoverContext,
   apis: readonly NodeApi[],

@@ -19,7 +19,7 @@ export interface ExecOptions {
   readonly input?: string;
   /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
-  /** Called with each chunk that the program writes to stderr. */
+  /** Called with each chunk that the program writes to stderr, also if the program is then killed. */
   readonly onError?: (text: string) => void;
 }
 
@@ -61,11 +61,11 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       if (ended !== undefined) return;
       ended = error;
       if (child.pid !== undefined) killGroup(child.pid);
-      // Two kinds of process survive the kill: a child in another process group, and a program stuck in disk I/O. They
-      // must not block the caller. So close the pipes now, and stop waiting after KILL_GRACE.
       pipes.stdout?.destroy();
-      pipes.stderr?.destroy();
+      // Keep reading stderr, because its last lines tell the caller how far the program got. Give up after KILL_GRACE:
+      // a child process in another process group survives the kill, and so does a program stuck in disk I/O.
       setTimeout(() => {
+        pipes.stderr?.destroy();
         child.unref();
         settle(() => reject(error));
       }, KILL_GRACE).unref();
@@ -89,6 +89,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
         output[name] += chunk;
         if (name === 'stderr') options.onError?.(chunk);
         if (output[name].length > maxOutput) {
+          pipes[name]?.destroy();
           end(
             new PgcmError(
               'invalid-answer',

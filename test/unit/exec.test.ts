@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { getEventListeners } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -104,6 +105,22 @@ describe('exec', () => {
     await assert.rejects(call, { code: 'aborted' });
     await eventually(() => !isRunning(pid));
     await assert.rejects(exec('true', [], { ...usual, signal: controller.signal }), { code: 'aborted' });
+  });
+
+  it('after an abort, passes on what the program wrote to stderr before it was killed', async () => {
+    const controller = new AbortController();
+    const written = join(folder, 'written');
+    let stderr = '';
+    const call = exec(...sh(`echo last words >&2; touch ${written}; exec sleep 1000`), {
+      ...usual,
+      signal: controller.signal,
+      onError: (text) => void (stderr += text),
+    });
+    // This blocks the event loop, so the output is still in the pipe when the signal is aborted.
+    execFileSync(...sh(`until test -e ${written}; do sleep 0.01; done`), { timeout: usual.timeout });
+    controller.abort();
+    await assert.rejects(call, { code: 'aborted' });
+    assert.equal(stderr, 'last words\n');
   });
 
   it('does not wait for a process that has left the process group and keeps the pipes open', async () => {

@@ -66,6 +66,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly pem?: 'certificate' | 'private key';
   /** Only for a password-file option: the name of the password option. Its value is the first line of the file. */
   readonly secretFor?: string;
+  /** Only for secrets: pgcm's own instructions pass this secret as a flag, so the flag causes no warning. */
+  readonly usuallyAsFlag?: true;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;
   /** The option can only be set in the TOML file. It has neither a flag nor an environment variable. */
@@ -132,9 +134,10 @@ export const options = {
       'argument: pgcm join HOST.',
   }),
   token: option({
-    kind: text({ empty: 'allowed' }, 'TOKEN'),
+    kind: { ...secret(), label: 'TOKEN' },
     default: '',
     commands: ['join'],
+    usuallyAsFlag: true,
     explain: 'The token from pgcm init or pgcm token. It allows this host to join.',
   }),
   'token-file': passwordFile('token', ['join']),

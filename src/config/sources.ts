@@ -46,14 +46,14 @@ export function fromFlags(flags: Flags, command: CommandName | undefined): Sourc
   const problems: string[] = [];
   const warnings: string[] = [];
   for (const [name, values] of flags) {
-    const { kind, commands } = declaration(name);
+    const { kind, commands, usuallyAsFlag } = declaration(name);
     const where = `--${name}`;
     if (command !== undefined && !commands.includes(command)) {
       problems.push(
         `${where}: the command ${command} does not have this option; these commands have it: ${commands.join(', ')}`,
       );
     }
-    if (kind.secret) {
+    if (kind.secret && usuallyAsFlag !== true) {
       warnings.push(`${where}: every user of this machine can read this secret in the process list`);
     }
     const text = kind.list ? values.join(',') : (values.at(-1) ?? '');

@@ -240,6 +240,11 @@ describe('relations between options', () => {
     assert.deepEqual(await problemsOf({ flags: { 'etcd-user': 'root' } }), []);
   });
 
+  it('a password in a flag causes a warning, but the join token does not', async () => {
+    assert.match((await load({ flags: { 'pgbouncer-password': 'x' } })).warnings.join(), /process list/);
+    assert.deepEqual((await load({ command: 'join', flags: { token: 'x' } })).warnings, []);
+  });
+
   it('risky or ineffective settings cause a warning', async () => {
     const warned = async (flags: Record<string, string>): Promise<string> =>
       (await load({ flags })).warnings.join('\n');

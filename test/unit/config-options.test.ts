@@ -58,7 +58,7 @@ const inherited = {
 const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> = {
   'log-format': 'json',
   via: 'pg01',
-  token: 'abc',
+  token: 'hunter9',
   'token-file': '',
   app: 'true',
   existing: '/srv/main',
@@ -270,6 +270,7 @@ describe('show-config', () => {
     const text = showConfig(shown);
     const again = await load({ toml: text });
     const secrets = {
+      token: '',
       'etcd-password': '',
       'api-token': '',
       'pgbouncer-password': '',
@@ -299,6 +300,7 @@ describe('show-config', () => {
     const text = showConfig(await load({ flags: samples }));
     assert.doesNotMatch(text, /hunter/);
     for (const name of [
+      'token',
       'etcd-password',
       'api-token',
       'pgbouncer-password',

@@ -77,7 +77,9 @@ describe('obstacles to a switchover in Pacemaker', () => {
       wayOut: 'run: crm_attribute --node pg02 --name maintenance --delete',
     });
     assert.equal(only({ mon: pg02('standby') }).wayOut, 'run: crm_standby --node pg02 --delete');
-    assert.match(only({ mon: pg02('standby_onfail') }).text, /an action failed on this node/);
+    const afterFailure = only({ mon: pg02('standby_onfail') });
+    assert.match(afterFailure.text, /an action failed on this node/);
+    assert.match(afterFailure.wayOut, /run: crm_resource --cleanup --node pg02$/);
   });
 
   it('the agent PAF is reported, because pgcm does not support it', () => {
@@ -167,6 +169,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       'id="c" rsc="msPostgresql" node="pg01" score="INFINITY"',
       'id="d" rsc="msPostgresql" node="arbiter" score="-INFINITY"',
       'id="e" rsc-pattern="^other" role="Promoted" node="pg01" score="INFINITY"',
+      'id="f" rsc-pattern="!sql" role="Promoted" node="pg01" score="INFINITY"',
     ];
     for (const one of harmless)
       assert.deepEqual(
@@ -180,6 +183,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       'id="c" rsc="pgsql" node="pg02" score="-INFINITY"',
       'id="d" rsc="msPostgresql" role="Promoted" node="arbiter" score="-INFINITY"',
       'id="cli-ban-msPostgresql-on-arbiter" rsc="msPostgresql" node="arbiter" score="-INFINITY"',
+      'id="f" rsc-pattern="!^other" role="Promoted" node="pg01" score="INFINITY"',
       // JavaScript cannot parse this regular expression, so pgcm assumes that it matches.
       'id="e" rsc-pattern="[[" role="Promoted" node="pg01" score="INFINITY"',
     ];

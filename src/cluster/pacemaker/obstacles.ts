@@ -85,10 +85,14 @@ function* nodeMaintenance(
       `run: crm_attribute --node ${name} --name maintenance --delete`,
     );
   }
-  if (node['@standby'] || node['@standby_onfail']) {
-    const why = node['@standby_onfail'] ? ', because an action failed on this node' : '';
+  if (node['@standby_onfail']) {
     yield found(
-      `${name} is in standby mode${why}: Pacemaker runs no resources on this node`,
+      `${name} is in standby mode, because an action failed on this node: Pacemaker runs no resources there`,
+      `find and fix the cause, then run: crm_resource --cleanup --node ${name}`,
+    );
+  } else if (node['@standby']) {
+    yield found(
+      `${name} is in standby mode: Pacemaker runs no resources on this node`,
       `run: crm_standby --node ${name} --delete`,
     );
   }
@@ -193,8 +197,10 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
   if (resources.some((one) => own.includes(one))) return true;
   if (pattern === undefined) return false;
   try {
-    const expression = new RegExp(pattern);
-    return own.some((one) => expression.test(one));
+    // In Pacemaker, a leading ! selects the resources that do not match.
+    const isInverted = pattern.startsWith('!');
+    const expression = new RegExp(isInverted ? pattern.slice(1) : pattern);
+    return own.some((one) => expression.test(one) !== isInverted);
   } catch {
     // JavaScript does not support every POSIX regular expression. If the pattern is not supported, assume that it
     // matches.

@@ -162,6 +162,24 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal(await member.ask('SHOW restart_after_crash'), 'off');
   });
 
+  /** Makes the startup of PostgreSQL hang until the returned function is called. */
+  const delayStartup = (): (() => void) => {
+    const file = join(member.folder, 'continue');
+    member.configure(`restore_command = 'until test -e ${file}; do sleep 0.1; done; false'`);
+    return () => writeFileSync(file, '');
+  };
+
+  it('pgcm also limits wal_sender_timeout if PostgreSQL starts slowly', async () => {
+    member.configure('wal_sender_timeout = 60s');
+    const continueStartup = delayStartup();
+    await server.start(undefined, never);
+    await assert.rejects(member.ask('SELECT true'), /starting up/);
+    continueStartup();
+    await eventually(() => member.ask('SELECT true').then(Boolean, () => false));
+    await server.keepSlots([], undefined, never);
+    await eventually(async () => (await member.ask('SHOW wal_sender_timeout')) === '5s');
+  });
+
   const failure = async (): Promise<PgcmError> => {
     const error = await server.start(undefined, never).then(() => undefined, (e: unknown) => e); // oxfmt-ignore
     assert.ok(hasCode(error, 'refused', 'unavailable'), String(error));
@@ -179,6 +197,9 @@ describe('starting and stopping the local PostgreSQL', () => {
         assert.equal(error.code, 'refused');
         assert.match(error.message, new RegExp(`another program uses port ${member.upstream.port}`));
       }
+      // The conflict is also reported if PostgreSQL starts slowly.
+      delayStartup();
+      assert.match((await failure()).message, /another program uses port/);
     } finally {
       other.close();
     }

@@ -17,7 +17,7 @@ import { follow } from './follow.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './processes.js';
 import { finishPromotion, promote } from './promote.js';
-import { start } from './start.js';
+import { capWalTimeouts, start } from './start.js';
 import { removeLeftData } from './replace-data.js';
 import { rewind } from './rewind.js';
 import { keepSlots } from './slots.js';
@@ -41,6 +41,11 @@ export class PostgresServer implements Server {
   /** Aborts `#finish`, which runs the first checkpoint after a promotion in the background. */
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
+  /**
+   * pgcm can cap the WAL timeouts only when PostgreSQL accepts connections. After a slow start, `keepSlots` caps them,
+   * because it is called regularly.
+   */
+  #mustCapTimeouts = false;
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
   readonly #spare: SpareConnection;
 
@@ -119,6 +124,7 @@ export class PostgresServer implements Server {
     primary: Upstream | undefined,
     signal: AbortSignal,
   ): Promise<void> {
+    await this.#capTimeouts(signal);
     await keepSlots(this.#options, members, primary, signal);
     if (primary !== undefined) return;
     const found = (await unsafeSettings(this.#options, signal)).join('; ');
@@ -148,8 +154,16 @@ export class PostgresServer implements Server {
       );
     }
     await forgetNew(this.#options);
-    await start(this.#options, from, this.#log, signal);
+    this.#mustCapTimeouts = true;
+    const acceptsConnections = await start(this.#options, from, this.#log, signal);
+    if (acceptsConnections) await this.#capTimeouts(signal);
     await removeLeftData(this.#options);
+  }
+
+  async #capTimeouts(signal: AbortSignal): Promise<void> {
+    if (!this.#mustCapTimeouts) return;
+    await capWalTimeouts(this.#options, signal);
+    this.#mustCapTimeouts = false;
   }
 
   /**

@@ -30,13 +30,16 @@ const POLL_INTERVAL: Milliseconds = 5;
 /** The size of two WAL files. With less free space, PostgreSQL would soon crash. */
 const MIN_FREE_BYTES = 32 * 1024 * 1024;
 
-/** Starts a stopped PostgreSQL as a standby. See `Server.start`. */
+/**
+ * Starts a stopped PostgreSQL as a standby. See `Server.start`.
+ * @returns whether PostgreSQL already accepts connections
+ */
 export async function start(
   options: ServerOptions,
   from: Upstream | undefined,
   log: Log,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<boolean> {
   const { dataDirectory } = options;
   // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
   // pg_rewind could still change the data.
@@ -49,7 +52,12 @@ export async function start(
   const postmaster = findProcess(await launch(options));
   if (postmaster === undefined) throw await output.failure();
   await rememberPostmaster(options, postmaster);
-  await untilReady(options, postmaster, output, signal);
+  const acceptsConnections = await untilReady(options, postmaster, output, signal);
+  if (await output.lacksAddress()) {
+    await killProcesses(dataDirectory, KILL_LIMIT, signal);
+    throw portInUse(options);
+  }
+  return acceptsConnections;
 }
 
 /**
@@ -134,24 +142,20 @@ async function launch(options: ServerOptions): Promise<number> {
   }
 }
 
-/** Waits up to STARTUP_LIMIT for PostgreSQL to accept connections. PostgreSQL may have to replay WAL first. */
+/** Waits until PostgreSQL accepts connections. Returns false if it is still starting after STARTUP_LIMIT. */
 async function untilReady(
   options: ServerOptions,
   postmaster: DataProcess,
   output: StartupLog,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<boolean> {
   const end = monotonic() + STARTUP_LIMIT;
   while (!(await isReady(options.dataDirectory, postmaster))) {
     if (!isAlive(postmaster)) throw await output.failure();
-    if (monotonic() > end) return;
+    if (monotonic() > end) return false;
     if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'starting PostgreSQL');
   }
-  if (await output.lacksAddress()) {
-    await killProcesses(options.dataDirectory, KILL_LIMIT, signal);
-    throw portInUse(options);
-  }
-  await capWalTimeouts(options, signal);
+  return true;
 }
 
 /** The postmaster writes its state to the eighth line of postmaster.pid. */
@@ -171,7 +175,7 @@ const MAX_WAL_TIMEOUT = 5_000;
  * Caps wal_sender_timeout and wal_receiver_timeout, so that PostgreSQL notices a frozen standby or a frozen primary
  * within seconds.
  */
-async function capWalTimeouts({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
+export async function capWalTimeouts({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   await withConnection(local, local.timeout, signal, async (connection) => {
     const rows = await connection.query(
       `SELECT name FROM pg_settings WHERE name IN ('wal_sender_timeout', 'wal_receiver_timeout')

@@ -64,7 +64,7 @@ export async function clusterStatus(
   signal: AbortSignal,
 ): Promise<ClusterStatus> {
   const facts = await observe(sources, timeouts, signal);
-  const certificates = certificatesOf(facts);
+  const certificates = certificatesOf(sources, facts);
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
   return {
@@ -98,10 +98,13 @@ export async function clusterStatus(
 /** A certificate that expires within this time is reported, because pgcm should have renewed it long ago. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
-function certificatesOf({ nodes }: Facts): ClusterStatus['certificates'] {
-  return nodes.flatMap((node) => {
-    const expires = node.api.certificateExpires?.();
-    return expires === undefined ? [] : [{ host: labelOf(node), expires: expires.toISOString() }];
+function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {
+  return apis.flatMap((api) => {
+    // If a `pgcm supervise` runs outside the database hosts, `nodes` lists the members instead of this process.
+    const node = nodes.find((one) => one.api === api);
+    const host = node === undefined ? api.endpoint : labelOf(node);
+    const expires = api.certificateExpires?.();
+    return expires === undefined ? [] : [{ host, expires: expires.toISOString() }];
   });
 }
 

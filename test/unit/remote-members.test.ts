@@ -72,6 +72,23 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(site.cluster.paused.size, 0);
   });
 
+  it('appear in pgcm status with the expiry date of their certificates', async () => {
+    const expires = new Date('2026-01-10T00:00:00Z');
+    const apis = site.supervises.map(({ api }) => ({ ...api, certificateExpires: () => expires }));
+    const timeouts = { etcd: 20_000, inspection: 20_000 };
+    const status = await clusterStatus(
+      { ...site.context(), apis },
+      timeouts,
+      () => new Date('2026-01-01'),
+      never,
+    );
+    assert.deepEqual(
+      status.certificates.map(({ host }) => host),
+      ['app01:8080', 'app02:8080'],
+    );
+    assert.match(status.wrong.join('\n'), /the certificate of app01:8080 expires on 2026-01-10/);
+  });
+
   it('complete a switchover even if one supervise dies halfway through', async () => {
     const [first] = site.supervises;
     site.patroni.onSwitchover = async (candidate) => {

@@ -157,8 +157,8 @@ export const plants: readonly Plant[] = [
       },
       {
         file: 'dist/src/postgres/server/start.js',
-        find: '/** Starts a stopped PostgreSQL as a standby.',
-        replace: `${trimWal}\n/** Starts a stopped PostgreSQL as a standby.`,
+        find: 'export async function start(',
+        replace: `${trimWal}\nexport async function start(`,
       },
     ],
   },

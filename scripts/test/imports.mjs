@@ -12,7 +12,7 @@ const layers = {
   domain: [],
   util: ['domain'],
   telemetry: ['domain', 'util'],
-  config: ['domain', 'util'],
+  config: ['domain', 'util', 'cluster/registry.js'],
   templates: ['domain', 'util'],
   cluster: ['domain', 'util'],
   etcd: ['domain', 'util'],
@@ -49,6 +49,7 @@ function problemWith(folder, imported) {
   if (mayImport === undefined) return undefined;
   const isPackage = !imported.startsWith('src/');
   if (isPackage && folder !== 'domain') return undefined;
-  if ([folder, ...mayImport].some((allowed) => imported.startsWith(`src/${allowed}/`))) return undefined;
+  if ([folder, ...mayImport].some((allowed) => `${imported}/`.startsWith(`src/${allowed}/`)))
+    return undefined;
   return `src/${folder}/ may import only: ${mayImport.join(', ') || 'nothing'}.`;
 }

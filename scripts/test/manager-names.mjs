@@ -14,16 +14,16 @@ const managers = [
   {
     folder: 'src/cluster/patroni/',
     terms: /patroni/i,
-    // These files may mention Patroni, too, because they validate pgcm's Patroni options and URLs.
-    alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts'],
+    // These files may mention Patroni, too, because they validate or explain pgcm's options for Patroni.
+    alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts', 'src/cli/commands.ts'],
   },
 ];
 
 /** Option and event names are part of pgcm's public interface, so they are allowed in any file. */
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
-/** These files may name any cluster manager, because they list the managers or contain help texts. */
-const allowed = ['src/cluster/registry.ts', 'src/config/options.ts', 'src/cli/commands.ts'];
+/** These files may name any cluster manager, because they register the managers or declare their options. */
+const allowed = ['src/cluster/registry.ts', 'src/config/options.ts'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];
 const files = filesBelow(inRepository('src'))

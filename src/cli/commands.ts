@@ -1,3 +1,4 @@
+import { clusterConfigHelp } from '../cluster/registry.js';
 import type { CommandName, OptionName } from '../config/options.js';
 
 export type Topic = CommandName | 'show-config' | 'version';
@@ -88,7 +89,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Runs on each Postgres node. With Patroni, supervise can run on any host. supervise gets the address of the primary from the ' +
         'cluster manager and publishes it in etcd. If supervise runs on a node without quorum, it does not change the published address.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
-        'With pacemaker-agent = "pgcm", supervise performs these actions when Pacemaker requests them. In both cases, supervise ' +
+        'With pacemaker-agent = "pgcm", supervise performs these actions when the cluster manager requests them. In both cases, supervise ' +
         'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
       'supervise also serves the API that `pgcm failover` calls to pause clients and move the primary.',
       'If the cluster manager, etcd, PgBouncer or PostgreSQL fails, supervise keeps running, logs the problem and tries again.',
@@ -237,17 +238,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: [...usual, interrupted],
   },
-  'cluster-config': {
-    summary: "print Pacemaker's configuration for pgcm's own resource agent",
-    about: [
-      'Prints the resource ocf:pgcm:postgresql as a promotable clone, and the cluster properties that it needs. To load ' +
-        'this configuration with crmsh, run `pgcm cluster-config crm | crm configure load update -`. To load it with pcs, run ' +
-        '`pgcm cluster-config pcs | sh`. `pgcm cluster-config` itself changes nothing. Its output includes no fencing devices.',
-      'First install the agent on every node (docs/install-agent.md). This command needs --cluster-members ' +
-        'and --postgres-data-dir.',
-    ],
-    statuses: usual,
-  },
+  'cluster-config': { ...clusterConfigHelp, statuses: usual },
   'show-config': {
     summary: 'print every option with its effective value, as TOML',
     about: [

@@ -6,12 +6,17 @@ import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
 import type { PatroniConfig } from './patroni/patroni.js';
 
+export { clusterConfigHelp } from './pacemaker/help.js';
+
 /** To add a cluster manager, create a folder for its adapter beside this file. Then add one line to this list. */
 const managers = {
   pacemaker: async ({ config, parts }) => (await import('./pacemaker/pacemaker.js')).create(config, parts),
   patroni: async ({ config, log }) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
   native: async ({ parts }) => new (await import('./native/native.js')).Native(await parts()),
 } satisfies Record<string, (given: Given) => Promise<ClusterManager>>;
+
+/** The values of the option cluster-manager. */
+export const managerNames = Object.keys(managers) as (keyof typeof managers)[];
 
 /** The components that an adapter needs if `pgcm supervise` starts and stops PostgreSQL on this host. */
 export type LocalParts = OwnAgentParts;

@@ -1,3 +1,4 @@
+import { managerNames } from '../cluster/registry.js';
 import {
   boolean,
   choice,
@@ -433,7 +434,7 @@ export const options = {
 
   // The cluster manager and PostgreSQL
   'cluster-manager': option({
-    kind: choice('pacemaker', 'patroni', 'native'),
+    kind: choice(...managerNames),
     default: 'pacemaker',
     commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status'],
     explain:

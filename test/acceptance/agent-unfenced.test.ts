@@ -58,7 +58,7 @@ describe("pgcm's own resource agent without fencing", () => {
       every: 200,
       what: `${third} has no quorum`,
     });
-    // Pacemaker accepts this score, although the node has no quorum.
+    // Give the cut-off node a very high promotion score. Pacemaker accepts the score, although the node has no quorum.
     assert.equal((await score('--update', '1000000')).status, 0);
     const isBest = async (): Promise<boolean> =>
       (await score('--query', '--quiet')).stdout.trim() === '1000000';
@@ -69,7 +69,7 @@ describe("pgcm's own resource agent without fencing", () => {
       every: 200,
       what: 'the cluster has fully recovered on its own',
     });
-    // The member must lower its score, because it may lack acknowledged commits.
+    // The member that was cut off may lack acknowledged commits. So it must lower its promotion score.
     await eventually(async () => !(await isBest()), {
       limit: 60_000,
       every: 200,

@@ -41,9 +41,9 @@ export class Cluster {
   }
 
   /**
-   * Returns a cluster for tests that do not damage the cluster, its services or its programs. Several test files may
-   * use the same cluster, one after another. So the primary may have moved, and earlier tests may have left switchover
-   * reports, non-zero counters and table rows behind.
+   * Returns a cluster that several test files may use, one after another. Tests must not damage this cluster, its
+   * services or its programs. Earlier tests may have moved the primary. They may also have left data behind: switchover
+   * reports, non-zero counters and table rows.
    * @param name the name of the playground, used only if sharing is off (PGCM_TEST_SHARED is not set)
    */
   static shared(name: string): Promise<Cluster> {

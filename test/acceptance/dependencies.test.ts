@@ -10,7 +10,7 @@ const RIGHT_AGAIN = { limit: 5_000, every: 50, what: 'the daemon works correctly
 
 const INI = '/etc/pgbouncer/pgbouncer.ini';
 
-// The route is the address of the primary, as published in etcd.
+// In these tests, "the route" means the address of the primary, as published in etcd.
 describe('a daemon whose dependency fails', () => {
   let cluster: Cluster;
   let primary: string;

@@ -15,9 +15,9 @@ const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
 /** How often each client runs a statement during the outage. */
 const statementEveryMs = 1_000;
 /**
- * The time limit for the proxies to register in etcd after the outage, and to apply a new route (the primary's
- * address). They normally need less than 2 s, and the test prints the actual time. The limit leaves headroom for a busy
- * machine, but still catches a reconnect backoff that keeps growing during the outage.
+ * After the outage, each proxy must register in etcd within this time. The same limit applies to switching to a new
+ * route (the primary's address). Proxies normally need less than 2 s, and the test prints the actual time. The limit
+ * leaves headroom for a busy machine. But the test still fails if the reconnect delay keeps growing during the outage.
  */
 const convergedWithinMs = 5_000;
 /**
@@ -42,7 +42,7 @@ after(() => cluster.down());
 it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and their route, and PgBouncer is not reloaded`, async (t) => {
   const primary = await cluster.primary();
   const bouncers = await Promise.all(cluster.bouncers.map(open));
-  // An open session would keep this process running after a failure.
+  // Close the sessions even if the test fails. An open session would keep this process from exiting.
   t.after(() => bouncers.forEach(({ session }) => session.close()));
 
   await Promise.all(cluster.nodes.map((node) => cluster.service(node, 'stop', 'etcd')));

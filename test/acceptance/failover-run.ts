@@ -48,7 +48,7 @@ export class FailoverRun {
     return new FailoverRun(await playground.spawn(host, [...argv, ...common, ...args], { environment }));
   }
 
-  /** Waits until this event is in the log, so that the test can act at this moment. */
+  /** Waits until `pgcm failover` has logged `event`. A test uses this to act at a chosen point of the switchover. */
   async reached(event: string, step?: string): Promise<void> {
     const wanted = step === undefined ? event : `${event} of the step ${step}`;
     const here = (): boolean =>

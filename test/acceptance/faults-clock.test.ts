@@ -110,7 +110,7 @@ describe('while the wall clock jumps', () => {
   });
 
   for (const offset of ['+6h', '-6h']) {
-    it(`if pgcm failover hangs, its pause expires on time, even after a clock jump of ${offset}`, async () => {
+    it(`if pgcm failover hangs, the pause of the clients expires on time, even after a clock jump of ${offset}`, async () => {
       const expiryMs = 12_000;
       const held = await HeldRun.at(cluster, 'pause', 'end', {
         through: jumping,

@@ -119,7 +119,7 @@ describe('switchovers with problems', () => {
       // Wait for a healthy standby, so that the expired lock is the only reason to refuse the requests below.
       await cluster.heal();
       // On every node, `pgcm supervise` must now refuse requests from the switchover that was frozen. Test this on the
-      // node that stayed a standby.
+      // third node, which is neither the old nor the new primary.
       const mandate = mandateOf(frozen.run);
       const mark = await cluster.logMark(roles.third, 'pgcm-supervise');
       const rpcs = ['pause', 'resume', 'migrate', 'unmigrate', 'checkpoint', 'terminate', 'rejoin'];

@@ -123,7 +123,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
           const outcome = log.find(({ event }) => event === 'hold.end')?.['outcome'];
           assert.ok(
             outcome === 'route' || outcome === 'recovered',
-            `the hold of ${bouncer} ended with the wrong outcome: ${String(outcome)}`,
+            `the hold on ${bouncer} ended with the wrong outcome: ${String(outcome)}`,
           );
         }
         if (reader !== undefined) {

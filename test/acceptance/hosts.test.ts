@@ -10,7 +10,7 @@ before(async () => {
 });
 after(() => hosts.end());
 
-/** Whether host `one` reaches host `two`. The port is closed, so "connection refused" means yes. */
+/** Whether host `one` reaches host `two`. Port 1 is closed, so "connection refused" proves that `two` answered. */
 async function reaches(): Promise<boolean> {
   const { stderr } = await hosts.run('one', 'timeout 1 bash -c "</dev/tcp/two/1"');
   return stderr.includes('refused');

@@ -10,7 +10,7 @@ export const onlyInFullRun = 'unit tests already check the health checks and the
 const SUPERVISE = 8_632;
 const PROXY = 8_633;
 
-/** The health check endpoints. The lists below give the expected HTTP statuses for each role, in the same order. */
+/** The health check endpoints. Each list below is for one role, and has the expected HTTP status of each endpoint. */
 const paths = ['/primary', '/replica?lag=16MB', '/sync', '/read-only', '/healthz', '/readyz'];
 const asPrimary = [200, 503, 503, 200, 200, 200];
 const asSync = [503, 200, 200, 200, 200, 200];
@@ -126,7 +126,7 @@ describe('health checks and metrics on a real cluster', () => {
     await eventually(calm, {
       limit: 60_000,
       every: 1_000,
-      what: 'the metrics show that the switchover left no Pacemaker constraint behind',
+      what: 'the metrics show that the switchover left no request in the cluster manager',
     });
   });
 

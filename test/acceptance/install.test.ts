@@ -93,7 +93,7 @@ describe('the installation that the README describes', () => {
     }
   }
 
-  /** Gives a database host a new certificate. All programs there must use it without a restart. */
+  /** Gives a database host a new certificate. All its programs must use the certificate without a restart. */
   async function renewCertificate(host: ReadmeHost): Promise<void> {
     const certificates = async (): Promise<readonly string[]> => {
       const ports = [
@@ -214,8 +214,8 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     const init = `pgcm init --existing ${data} ${etcd}`;
     await hosts.check('pg01', 'bash -es', { input: ownEtcd + ownAuthority });
 
-    // PostgreSQL must be restarted before pgcm can take it over, and pgcm init leaves that to the administrator. So
-    // pgcm init fails, and prints the restart command.
+    // pgcm can take over PostgreSQL only after a restart of PostgreSQL. pgcm init does not restart it. Instead,
+    // pgcm init fails, and prints the restart command for the administrator.
     const refused = await hosts.run('pg01', init);
     assert.notEqual(refused.status, 0);
     const [, remedy = ''] = /restart PostgreSQL, run: (.+)/.exec(refused.stderr) ?? [];

@@ -3,7 +3,7 @@ import { it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { debianPackage } from '../../playground/hosts/installed.js';
 
-export const onlyInFullRun = 'it installs lintian, which takes half a minute';
+export const onlyInFullRun = 'this test installs lintian, which takes half a minute';
 
 it('lintian finds no error in the Debian package', async () => {
   const file = await debianPackage();

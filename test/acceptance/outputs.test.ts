@@ -33,7 +33,7 @@ cat >>/etc/pgcm/config.toml
 
 let cluster: Cluster;
 
-/** The server that a new client reaches: `ADDRESS|t` for a standby, `ADDRESS|f` for a primary. */
+/** Connects to `where`. Returns `ADDRESS|t` if a standby answers, `ADDRESS|f` if a primary does, or else `refused`. */
 const ask = async (where: string): Promise<string> => {
   const sql = 'select host(inet_server_addr()), pg_is_in_recovery()';
   const { status, stdout } = await cluster.run('client01', 'psql', '-XAtc', sql, where);
@@ -104,7 +104,7 @@ it('show-uri prints a URI for the primary, or for a standby with --role replica'
   assert.match(toPrimary, new RegExp(`^postgresql://app@${primary}:5432,`));
   assert.equal(await ask(toPrimary), `${primary}|f`);
   assert.match(await ask(await uri('--role', 'replica', ...common)), /\|t$/);
-  // The URI must also reach the primary if its hosts are listed in reverse order.
+  // Reverse the order of the hosts in the URI. The client must still reach the primary.
   const backwards = toPrimary.replace(
     /@([^/]*)/,
     (_, hosts: string) => `@${hosts.split(',').reverse().join(',')}`,

@@ -40,7 +40,7 @@ describe('failures in a cluster with Pacemaker', () => {
       await loseQuorum(cluster);
       try {
         await held.release();
-        // Without etcd, nobody can publish a new primary. So PgBouncer continues to try the old primary.
+        // Without etcd, pgcm cannot publish a new primary. When the pause expires, PgBouncer tries the old primary.
         const allRun = async (): Promise<boolean> =>
           (await Promise.all(cluster.bouncers.map(isPaused))).every((paused) => !paused);
         await eventually(allRun, { limit: expiryLimit, every: 200, what: 'no PgBouncer is paused' });
@@ -117,7 +117,8 @@ describe('failures in a cluster with Pacemaker', () => {
       // supervise caches the node addresses from corosync-cfgtool. Restart supervise, so that it calls the tool again.
       if (program === 'corosync-cfgtool') await cluster.service(primary, 'restart', 'pgcm-supervise');
       const pid = await cluster.pid(primary, 'pgcm-supervise');
-      // Later, the test deletes the route. Stop supervise on the other nodes, so that only this node can restore it.
+      // Later, the test deletes the route (the primary's address) from etcd. Stop supervise on the standbys, so that
+      // only supervise on the primary can restore the route.
       const others = cluster.nodes.filter((name) => name !== primary);
       for (const other of others) await cluster.service(other, 'stop', 'pgcm-supervise');
       try {
@@ -126,7 +127,7 @@ describe('failures in a cluster with Pacemaker', () => {
           every: 100,
           what: `supervise has logged ${expected.source}`,
         });
-        // cluster.key() reads the route (the primary's address) from etcd.
+        // cluster.key() reads the route from etcd.
         assert.equal(await cluster.key(), cluster.addressOf(primary));
         await cluster.etcdctl('del', '/master');
         await restore();

@@ -27,16 +27,16 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
   let cluster: Cluster;
   before(async () => {
     cluster = await Cluster.up('t-pacemaker', { agent: 'stock' });
-    // These tests ask Pacemaker to move the primary without holding the failover lock. Stop supervise, because it would
-    // withdraw such requests.
+    // These tests ask Pacemaker to move the primary, but they do not take the failover lock. Stop supervise, because it
+    // withdraws move requests that were made without the lock.
     for (const node of cluster.nodes) await cluster.service(node, 'stop', 'pgcm-supervise');
   });
   after(() => cluster.down());
 
   const call = async <T>(node: string, method: string, ...args: readonly string[]): Promise<Answer<T>> => {
     const script = '/opt/pgcm/dist/test/acceptance/pacemaker-call.js';
-    // The long timeout is for `rejoin`, which restarts the old primary as a standby. It first waits until Pacemaker
-    // shows that the old primary is down.
+    // The long timeout is for `rejoin`, which restarts the old primary as a standby. Before the restart, `rejoin`
+    // waits until Pacemaker shows that the old primary is down.
     const argv = ['node', script, method, ...args];
     const { status, stdout, stderr } = await cluster.playground.exec(node, argv, { timeoutMs: 120_000 });
     assert.equal(status, 0, `the call of ${method} failed on ${node}: ${stderr}`);
@@ -129,7 +129,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     await calm();
     const primary = await cluster.primary();
     const move = ['--resource', 'msPostgresql', '--move', '--promoted', '--lifetime', 'PT10M'];
-    // crm_resource refuses a move to the node where the primary is.
+    // Choose a standby, because crm_resource refuses to move the primary to its current node.
     const other = await cluster.sync();
     await cluster.output('pg01', 'crm_attribute', '--name', 'maintenance-mode', '--update', 'true');
     await cluster.output('pg01', 'crm_resource', ...move, '--node', other);
@@ -163,8 +163,8 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
       'rm -f /var/lib/postgresql/tmp/PGSQL.lock',
       `crm_resource --cleanup --resource msPostgresql --node ${old}`,
     ]);
-    // The adapter first waits for Pacemaker to report the old primary as down. Until then, these commands would have no
-    // effect.
+    // `rejoin` runs these two commands only after Pacemaker has reported the old primary as down. Before that report,
+    // the commands would have no effect.
     const rejoined = await call(old, 'rejoin');
     assert.equal(rejoined.error, undefined);
     await eventually(() => streams(old), { limit: 60_000, every: 100, what: `${old} streams again` });
@@ -186,7 +186,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     const load = await Load.start(cluster, 'moved_by_the_stock_agent');
     try {
       await load.untilAllRun(30_000);
-      // The stock agent starts many programs, which takes long on a slow machine.
+      // Use long timeouts. The stock agent starts many programs, so it needs a long time on a slow machine.
       const patience = ['--pause-expiry', '80s', '--rejoin-timeout', '180s'];
       const run = await FailoverRun.start(cluster.playground, 'client01', ...patience);
       assert.equal(await run.status(300_000), 0, run.text);

@@ -5,7 +5,7 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'it boots its own cluster, with Debian 13';
+export const onlyInFullRun = 'this file boots its own cluster, with Debian 13';
 
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5, synchronous_mode: false };
 

@@ -7,7 +7,8 @@ import { primaryIsReplaced, primaryMoves } from './under-load.js';
 export const onlyInFullRun = 'a faster contract test already moves the primary with a real Patroni';
 
 /**
- * Patroni replaces a lost primary once its leader lock expires (ttl). The lowest ttl that Patroni accepts is 20 s.
+ * Patroni replaces a lost primary only when the leader lock expires, after `ttl` seconds. Patroni accepts no `ttl`
+ * below 20.
  */
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5 };
 

@@ -13,7 +13,7 @@ import { playgroundPaths } from '../../playground/paths.js';
 import { planHosts } from '../../playground/plan.js';
 import { chooseRelease } from '../../playground/release.js';
 
-export const onlyInFullRun = 'it tests the playground';
+export const onlyInFullRun = 'these tests only check the playground';
 
 const main = fileURLToPath(new URL('../../playground/main.js', import.meta.url));
 
@@ -87,7 +87,7 @@ test('if the playground is not up, `down` succeeds, and other commands exit with
   assert.equal(down.status, 0);
 });
 
-test('`exec` and `psql` pass on all options that follow the node name, instead of parsing them', () => {
+test('`exec` and `psql` forward the options after the node name, and do not parse them', () => {
   const parsed = parseArguments([
     '--name',
     'two',

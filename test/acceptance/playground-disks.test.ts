@@ -7,11 +7,11 @@ import { after, before, test } from 'node:test';
 import { Playground } from '../../playground/client.js';
 import { until } from './playground-command.js';
 
-export const onlyInFullRun = 'it tests the playground';
+export const onlyInFullRun = 'these tests only check the playground';
 
 // These tests check which data survives a power loss. The hosts must be up, but the cluster need not work.
 
-export const needsMachineAlone = 'it counts the loop devices of all playgrounds';
+export const needsMachineAlone = 'a test counts the loop devices of all playgrounds';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-playground-test-'));
 process.env['PGCM_PLAYGROUND_DIR'] ??= join(folder, 'state');
@@ -85,7 +85,7 @@ test('two playgrounds have separate disks, and do not leak loop devices', async 
   assert.equal((await other.exec('pg01', ['test', '-e', '/var/lib/postgresql/mine'])).status, 1);
   assert.equal(loopDevices(), before + 2);
   await Promise.all([powerLoss(), other.kill('pg01')]);
-  await until('the loop devices of the host that is off are gone', 10_000, () => loopDevices() === before);
+  await until('the powered-off host has no loop devices', 10_000, () => loopDevices() === before);
   await other.start('pg01');
   assert.equal(loopDevices(), before + 2);
   await other.down();

@@ -8,12 +8,12 @@ import { Playground } from '../../playground/client.js';
 import { Command, reach, until } from './playground-command.js';
 import { differences, lookAtMachine, type Machine } from './playground-machine.js';
 
-export const onlyInFullRun = 'it tests the playground';
+export const onlyInFullRun = 'these tests only check the playground';
 
 // These tests cover the playground's simulated hosts: networking, power loss, and cleanup by the `down` command. The
 // hosts must be running, but no working cluster is needed.
 
-export const needsMachineAlone = 'it compares the processes of the machine before `up` and after `down`';
+export const needsMachineAlone = 'the tests compare the process list before `up` and after `down`';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-playground-test-'));
 // Keep PGCM_PLAYGROUND_DIR if the test runner has set it. The runner cleans up that folder even if this test is killed.
@@ -105,7 +105,7 @@ test('two playgrounds run at the same time', async (t) => {
   const one = await Playground.up({ name: 'one', ...form });
   const two = await Playground.up({ name: 'two', ...form });
 
-  await t.test('a new playground cannot have the name of a playground that is up', async () => {
+  await t.test('`up` refuses a name that a running playground already uses', async () => {
     const again = new Command(['--name', 'one', 'up'], environment);
     assert.equal(await again.status(), 1);
     assert.match(again.output, /'one' is up already/);
@@ -148,7 +148,7 @@ test('two playgrounds run at the same time', async (t) => {
     await one.start('pg01');
   });
 
-  await t.test('a cable that is cut while its host is off stays cut when the host starts', async () => {
+  await t.test('if a cable is cut while its host is off, it stays cut after the host starts', async () => {
     const cable = async (): Promise<string | undefined> =>
       (await one.hosts()).find(({ name }) => name === 'pg01')?.cable;
     await one.kill('pg01');

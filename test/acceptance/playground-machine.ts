@@ -46,7 +46,7 @@ export function lookAtMachine(ours: readonly string[]): Machine {
 export function differences(before: Machine, after: Machine): string[] {
   return Object.keys(before).flatMap((part) => {
     const [was, is] = [before[part] ?? [], after[part] ?? []];
-    // Processes and namespaces of other programs may have disappeared in the meantime.
+    // Other programs can exit between the two snapshots. So a missing process or namespace is not a difference.
     const mayGo = part === 'processes' || part === 'namespaces';
     return [
       ...is.filter((line) => !was.includes(line)).map((line) => `${part}: new: ${line}`),
@@ -57,7 +57,10 @@ export function differences(before: Machine, after: Machine): string[] {
 
 const kinds = ['mnt', 'net', 'pid', 'uts', 'ipc', 'cgroup', 'user'];
 
-/** Lists the processes that run outside this test's namespaces, or whose command line names a playground under test. */
+/**
+ * Lists the processes that may belong to a playground under test. A process is listed if it runs outside this test's
+ * namespaces, or if its command line contains a string from `ours`.
+ */
 function processes(ours: readonly string[], others: ReadonlySet<string>): string[] {
   const home = kinds.map((kind) => namespaceOf('self', kind));
   return pids().flatMap((pid) => {
@@ -92,8 +95,8 @@ function processesOfOthers(ours: readonly string[]): ReadonlySet<string> {
   const descends = (pid: string | undefined): boolean =>
     pid !== undefined && (roots.has(pid) || descends(parents.get(pid)));
   const family = all.filter(descends);
-  // Some commands run inside a playground, but their parent is outside. Only their pid namespace shows that they belong
-  // to a playground.
+  // Some commands run inside a playground, but their parent process runs outside it. Find these commands by their pid
+  // namespace.
   const home = namespaceOf('self', 'pid');
   const inside = new Set(family.map((pid) => namespaceIfThere(pid, 'pid')).filter((found) => found !== home));
   inside.delete(undefined);

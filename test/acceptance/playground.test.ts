@@ -4,9 +4,9 @@ import { Playground } from '../../playground/client.js';
 import { asPostgres, look, missingInCluster } from '../../playground/cluster.js';
 import { Command, until } from './playground-command.js';
 
-export const onlyInFullRun = 'it tests the playground';
+export const onlyInFullRun = 'these tests only check the playground';
 
-// These tests check a real cluster after the playground's `up` command, after power losses, and with a host cut off
+// These tests start a real cluster with the playground's `up` command. Then they power off hosts, and cut hosts off
 // from the network. They also check that no node is promoted before the old primary is fenced.
 
 const name = 'cluster-test';
@@ -153,8 +153,8 @@ async function untilClusterWorks(): Promise<void> {
 }
 
 /**
- * Waits until the node has been fenced. If a test started the node earlier, the pending fencing would power it off
- * again.
+ * Waits until the node has been fenced. Call this before you start the node. Otherwise the pending fencing would power
+ * the node off again.
  */
 async function untilFenced(node: string): Promise<void> {
   await until(`${node} is fenced`, clusterDeadlineMs, async () => {

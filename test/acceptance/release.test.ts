@@ -7,7 +7,7 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'it boots its own cluster, with Debian 13';
+export const onlyInFullRun = 'this file boots its own cluster, with Debian 13';
 
 /** These tests always use Debian 13, even if the machine and the other tests use another Debian release. */
 describe('a cluster on Debian 13', () => {

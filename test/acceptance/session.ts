@@ -33,7 +33,7 @@ export class Session {
     const mark = `--done-${this.#count}--`;
     await eventually(() => this.#output.includes(mark), {
       limit: 60_000,
-      what: `psql has got the answer to this statement: ${sql}`,
+      what: `psql has received the answer to this statement: ${sql}`,
     });
     const [answer = '', rest = ''] = this.#output.split(`${mark}\n`);
     this.#output = rest;

@@ -28,7 +28,7 @@ describe('pgcm failover on a real cluster', () => {
       );
   });
 
-  it('only {{.Host}} is replaced in the pgbouncer.ini template of app01', async () => {
+  it('pgbouncer.ini on app01 equals its template, with only {{.Host}} replaced', async () => {
     const template = await cluster.output('app01', 'cat', '/etc/pgbouncer/pgbouncer.ini.template');
     const rendered = await cluster.output('app01', 'cat', '/etc/pgbouncer/pgbouncer.ini');
     assert.match(template, /host=\{\{\.Host\}\}/);
@@ -52,7 +52,7 @@ describe('pgcm failover on a real cluster', () => {
       );
       return JSON.parse(stdout) as Record<string, unknown>;
     };
-    /** Whether a new statement through this PgBouncer is answered within half a second. */
+    /** Sends a query through this PgBouncer. Returns true if the answer arrives within half a second. */
     const runs = async (bouncer: string): Promise<boolean> => {
       const url = `host=${bouncer} port=6432 dbname=app user=app connect_timeout=5`;
       const { status } = await cluster.run('client01', 'timeout', '0.5', 'psql', '-XAtc', 'select 1', url);
@@ -85,7 +85,7 @@ describe('pgcm failover on a real cluster', () => {
         assert.equal((await call('pg02', 'health_check'))['status'], 'HEALTHY');
         const paused = await call('pg02', 'pause', { timeout: 5, expiry: 60 });
         assert.ok('created_at' in paused && 'expires_at' in paused, JSON.stringify(paused));
-        assert.equal(await runs('pg02'), false, 'a paused PgBouncer has answered');
+        assert.equal(await runs('pg02'), false, 'a paused PgBouncer must not answer');
         await eventually(() => runs('pg03'), { what: 'the PgBouncer of another node answers' });
         assert.ok(
           'created_at' in (await call('pg02', 'pause', { timeout: 5, expiry: 60 })),
@@ -96,7 +96,7 @@ describe('pgcm failover on a real cluster', () => {
         assert.ok('created_at' in (await call('pg02', 'resume')), 'a second resume must succeed, too');
       }));
 
-    it('a pause ends when it expires, and also when its proxy is killed and starts again', () =>
+    it('a pause ends when it expires, or when pgcm proxy restarts after kill -9', () =>
       withLock(async () => {
         await call('pg02', 'pause', { timeout: 5, expiry: 2 });
         await eventually(() => runs('pg02'), { what: 'the pause has expired' });
@@ -172,10 +172,10 @@ describe('pgcm failover on a real cluster', () => {
         await Promise.all(waits),
         cluster.bouncers.map(() => cluster.addressOf(old)),
       );
-      // If pgcm failover did not end the pause, clients would wait for 25 s (pause-expiry).
+      // pgcm failover must end the pause itself. Otherwise clients would wait for 25 s (pause-expiry).
       assert.ok(
         performance.now() - pausedAt < 15_000,
-        'clients still waited after pgcm failover had given up the pause',
+        "clients were still paused after the step 'pause' had timed out",
       );
       assert.equal(await run.status(), 4, run.text);
       // Without `--pause-timeout`, the command would give up after 5 s.

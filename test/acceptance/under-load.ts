@@ -38,8 +38,9 @@ export function primaryIsReplaced(cluster: () => Cluster, fault: 'power' | 'post
     assert.notEqual(result.primary.name, old.name);
     const { errorsPerClient, lost } = lossFigures(result);
     assert.equal(lost, 0);
-    // The limit of one error per client holds only for a power loss. If only PostgreSQL dies, a client that reconnects
-    // at once can get more errors from PgBouncer (docs/decisions/0010-hold.md).
+    // After a power loss, each client may see at most one error. This limit does not apply if PostgreSQL dies but its
+    // host stays up. Then a client that reconnects at once can get more errors from PgBouncer
+    // (docs/decisions/0010-hold.md).
     if (fault === 'power') assert.ok(errorsPerClient <= 1, distinctFailures(result).join('\n'));
     if (fault === 'power') await cluster().playground.start(old.name);
     await cluster().heal();

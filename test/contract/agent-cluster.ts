@@ -55,7 +55,7 @@ export class AgentCluster {
     }
   }
 
-  /** Starts PostgreSQL everywhere, and promotes the first member. Waits until all others stream. */
+  /** Starts PostgreSQL on all members, and promotes the first one. Waits until the others stream from it. */
   async up(): Promise<void> {
     const [first] = this.members;
     await Promise.all(this.members.map((member) => member.ok('start')));

@@ -18,7 +18,7 @@ export const onlyInFullRun = 'the contract test `agent-promotion` already checks
 
 /**
  * ocf-tester calls xmllint to check the meta-data. The test environment has libxml2 but no xmllint, so this script
- * stands in for it.
+ * replaces xmllint.
  */
 const XMLLINT = `#!/usr/bin/python3
 import ctypes, sys
@@ -77,7 +77,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
     const options = Object.entries(environment)
       .filter(([name]) => /^OCF_RESKEY_(?!CRM_meta_)/.test(name))
       .flatMap(([name, value]) => ['-o', `${name.replace('OCF_RESKEY_', '')}=${value ?? ''}`]);
-    // ocf-tester also runs the agent as the user `nobody`, who might not have read access to the Git checkout.
+    // Copy the agent out of the Git checkout. ocf-tester also runs the agent as the user `nobody`, who might not have
+    // read access to the checkout.
     const agent = '/usr/lib/ocf/resource.d/pgcm-test';
     copyFileSync(AGENT, agent);
     chmodSync(agent, 0o755);
@@ -163,7 +164,7 @@ describe('OCF conformance of the pgcm resource agent', () => {
     await pg01.ok('stop');
   });
 
-  it('monitor succeeds while PostgreSQL replays WAL, even if this takes longer than probe_timeout', async () => {
+  it('monitor succeeds while PostgreSQL replays WAL, even if the replay takes longer than probe_timeout', async () => {
     const file = join(pg01.data, 'postgresql.conf');
     const before = readFileSync(file, 'utf8');
     writeFileSync(file, `${before}restore_command = 'sleep 3; false'\n`);
@@ -210,8 +211,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
         chmodSync(socket, 0o666);
         return server;
       };
-      // If pgcm supervise is down, the agent waits 15 s for it to come back. This fake hangs for 17 s before it goes
-      // down, to check that the hang does not count towards the 15 s.
+      // If pgcm supervise is down, the agent waits 15 s for it to come back. The server below imitates a supervise that
+      // hangs for 17 s and then goes down. The agent must not count the hang towards its 15 s.
       const frozen = await listen((connection) => {
         frozen.close();
         void setTimeout(17_000).then(() => connection.destroy());

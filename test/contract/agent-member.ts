@@ -131,8 +131,8 @@ export class AgentMember extends NativeMember {
   environment(parameters: Parameters = {}): NodeJS.ProcessEnv {
     const all: Parameters = {
       CRM_meta_on_node: this.name,
-      // A non-zero interval marks `monitor` as the recurring health check. An interval of 0 would mark it as
-      // Pacemaker's one-off check of whether PostgreSQL is running.
+      // The interval tells the agent why Pacemaker calls `monitor`. Above 0, the call is the recurring health check.
+      // With 0, the call is a one-off check of whether PostgreSQL is running.
       CRM_meta_interval: '3000',
       CRM_meta_clone_max: String(this.#count),
       pgdata: this.data,
@@ -198,15 +198,15 @@ export class AgentMember extends NativeMember {
     await eventually(async () => (last = await this.ask(sql).then(String, String)) === expected, {
       limit: 60_000,
       every: 50,
-      what: `the answer of ${this.name} to ${sql} is ${expected}`,
+      what: `on ${this.name}, the query "${sql}" returns ${expected}`,
     }).catch((error: unknown) => {
       throw new Error(`${String(error)}; the last answer was '${last}'\n${this.lastLines()}`);
     });
   }
 
   /**
-   * Finds the processes of PostgreSQL. The inherited method would miss them, because it lists only processes of the
-   * current user, which is root in this test. PostgreSQL runs as another user.
+   * Finds the processes of PostgreSQL. The inherited method lists only the processes of the current user. That is not
+   * enough here, because the test runs as root, and PostgreSQL runs as another user.
    */
   override processes(): Promise<readonly DataProcess[]> {
     const pids = readdirSync('/proc').filter((name) => {

@@ -11,8 +11,8 @@ export const onlyInFullRun =
 
 /**
  * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
- * highest score. The primary scores 1000 plus its timeline. A standby in the record scores 100 while it streams,
- * otherwise 90 or 80. All other members score -INFINITY.
+ * highest score. The primary scores 1000 plus its timeline. A standby that is listed in the record scores 100 while it
+ * streams, and 90 or 80 while it does not. All other members score -INFINITY.
  */
 describe('what Pacemaker learns about the members', () => {
   let cluster: AgentCluster;
@@ -58,7 +58,7 @@ describe('what Pacemaker learns about the members', () => {
     const entitled = await promotable();
     const other = entitled === pg02 ? pg03 : pg02;
     await entitled.sends('data-status', 'STREAMING|SYNC');
-    // The members send their node attributes to Pacemaker one by one, so the attributes can arrive in any order.
+    // Wait for the other standby, too. Each member sends its own node attributes, so they can arrive in any order.
     await other.sends('data-status', 'STREAMING|ASYNC');
     assert.equal(other.sent('score'), '-INFINITY');
     for (const member of cluster.members) await member.sends('state', 'running');

@@ -27,8 +27,8 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
 
   /** Makes pg02 the primary. Afterwards, PostgreSQL on pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
-    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise it would take pg02 off the list of members that
-    // may be promoted.
+    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise supervise would take pg02 off the list of members
+    // that may be promoted.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);
@@ -44,7 +44,7 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
       (error: unknown) => assert.fail(`${String(error)}\n${member.lastLines()}`),
     );
 
-  /** Calls the agent with these parameters and waits until the log tells the administrator what to do. */
+  /** Runs `monitor` with these parameters. Waits until the member logs the command that sets rebuild=yes. */
   const explains = async (member: AgentMember, parameters: Parameters): Promise<void> => {
     member.parameters = parameters;
     await member.run('monitor');

@@ -11,7 +11,7 @@ import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 export const onlyInFullRun = 'these tests only check the benchmark';
 
-/** The program with which the benchmark inserts rows. It simulates several clients. */
+/** The load generator of the benchmark. It simulates several clients that insert rows. */
 class Load extends BenchProgram<LoadRecord> {
   constructor(config: LoadConfig) {
     super('load-main', config);
@@ -102,14 +102,14 @@ describe('the program that inserts rows for the benchmark', () => {
     });
   });
 
-  describe('a commit whose wait for a standby was cancelled', () => {
+  describe('a commit that stopped waiting for a standby because of pg_cancel_backend()', () => {
     const waits = async (names: string): Promise<void> => {
       await admin.query(`alter system set synchronous_standby_names = '${names}'`);
       await admin.query('select pg_reload_conf()');
     };
     /**
      * Calls pg_cancel_backend() for all backends that are waiting for a synchronous standby. Their commits then succeed
-     * with a warning. A statement_timeout would not end such a wait.
+     * with a warning. A statement_timeout would not end the wait for the standby.
      */
     const cancelled = (): Promise<unknown> =>
       admin.query("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'");

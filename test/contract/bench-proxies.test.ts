@@ -61,7 +61,7 @@ describe('the simulated proxies of the benchmark', () => {
     );
   });
 
-  it('pause for a switchover, follow the new address of the primary during the pause, and resume', async () => {
+  it('pause for a switchover, switch to the new primary while paused, and then resume', async () => {
     const held = await new EtcdFailoverLock(etcd, '/master', new FakeLog()).acquire(
       { id, host: 'here', pid: 1, since: new Date().toISOString() },
       forever,

@@ -11,7 +11,7 @@ export interface BouncerBench {
   editFile(host: string): void | Promise<void>;
   /** Makes the config file of PgBouncer invalid. */
   breakFile(): void | Promise<void>;
-  /** Begins a transaction in a client. */
+  /** Makes a client of PgBouncer begin a transaction. */
   openTransaction(): Promise<{ end(): void | Promise<void> }>;
   freeze(): void;
   thaw(): void;
@@ -67,7 +67,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       await bouncer.hold(['app'], soon());
       await transaction.end();
       assert.equal(await isPaused(), true);
-      // Unlike hold(), pause() waits for open transactions. It succeeds now, because the transaction has ended.
+      // Unlike hold(), pause() waits for open transactions. pause() succeeds here, because the transaction has ended.
       await bouncer.pause(['app'], soon());
       assert.equal(await bouncer.resume(soon()), 'resumed');
       assert.equal(await isPaused(), false);
@@ -119,7 +119,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       const transaction = await bench.openTransaction();
       let done = false;
       const pause = bouncer.pause('all', soon()).then(() => (done = true));
-      // Later commands are answered while the pause still waits.
+      // PgBouncer answers other commands while pause() waits for the transaction.
       await bouncer.setting('server_login_retry', soon());
       assert.equal(done, false);
       await transaction.end();
@@ -136,7 +136,7 @@ export function bouncerContract(name: string, open: (host: string) => Promise<Bo
       await transaction.end();
     });
 
-    it('reads its config file at a RELOAD, which succeeds even if the file is invalid', async () => {
+    it('RELOAD reads the config file, and reports success even if the file is invalid', async () => {
       await bench.editFile(SECOND);
       assert.equal((await bouncer.databases(soon()))[0]?.host, FIRST);
       await bouncer.reload(soon());

@@ -171,7 +171,8 @@ describe('the TLS options and --api-insecure', () => {
         `${rpc} must be refused while nobody holds the failover lock: ${details}`,
       );
     }
-    // Take the failover lock as pgsql-cluster-manager (the predecessor of pgcm) does: put an empty value into etcd.
+    // Take the failover lock by writing an etcd key with an empty value. pgsql-cluster-manager (the predecessor of
+    // pgcm) takes the lock in the same way.
     await etcd.etcdctl(['put', '/master/694d8d3a5f2c1a07', '']);
     // PgBouncer and Pacemaker are not running. The test only checks that supervise tries to reach them.
     for (const [rpc, request, asked] of [

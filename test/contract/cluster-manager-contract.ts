@@ -4,11 +4,11 @@ import { addressOf, type ClusterManager, type ViewAttempt } from '../../src/doma
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 
-/** The cluster manager on one host. */
+/** The cluster manager, as seen from one host of the cluster. */
 export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
   /**
-   * Watches the cluster with `follow()`, and returns its first `count` reports. Also calls `hint()` once with each
-   * possible value. A hint tells the cluster manager which change pgcm expects next.
+   * Watches the cluster with `follow()`, and returns the first `count` reports from `follow()`. Also calls `hint()`
+   * once with each possible hint. A hint tells the cluster manager which change pgcm expects next.
    */
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
@@ -35,7 +35,7 @@ export function clusterManagerContract(
 ): void {
   const never = new AbortController().signal;
 
-  it('contract: every host sees the same primary, and the address of each member', async () => {
+  it('contract: every host sees the same primary, and knows a distinct address for each member', async () => {
     const { primary, others, on } = await cluster();
     for (const name of [primary, ...others]) {
       const manager = on(name);
@@ -68,7 +68,7 @@ export function clusterManagerContract(
     it('contract: every host can withdraw a switchover request by its id', async () => {
       const { primary, others, on } = await cluster();
       const [here, there] = [on(primary), on(others[0] ?? primary)];
-      // The target already is the primary, so nothing moves.
+      // Request switchovers to the current primary, so that nothing moves.
       for (const id of [first, first, second]) await here.switchover(primary, id, never);
       await eventually(async () => (await there.leftovers(never)).length === 2);
       assert.deepEqual((await here.inspect(never)).moves.toSorted(), [first, second]);
@@ -83,7 +83,7 @@ export function clusterManagerContract(
   it('contract: once all switchover requests are withdrawn, no host lists any', async () => {
     const { primary, others, on } = await cluster();
     const [here, there] = [on(primary), on(others[0] ?? primary)];
-    // The target already is the primary, so nothing moves.
+    // Request switchovers to the current primary, so that nothing moves.
     for (const id of [first, second]) await here.switchover(primary, id, never);
     await there.cancelSwitchover(undefined, never);
     for (const manager of [here, there]) {

@@ -33,7 +33,7 @@ class Demo {
   }
 }
 
-/** The folders and the processes of all demos. */
+/** Lists the folders and processes that still exist from any run of the demo. */
 function remains(): readonly string[] {
   const workingFolder = (pid: string): string => {
     try {

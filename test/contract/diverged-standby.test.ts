@@ -54,8 +54,8 @@ describe('a standby with WAL that the new primary lacks', () => {
       );
     };
     // A standby asks for WAL from the beginning of its current WAL file. The new primary accepts this request only if
-    // its timeline begins in the same file. So all WAL of this test must fit into one file. It fits, because the base
-    // backup has just switched to a new file.
+    // the new timeline begins in that same file. So all WAL of this test must fit into one file. There is enough room,
+    // because the base backup has just made PostgreSQL start a new WAL file.
     await last.query('CREATE TABLE t (n int)');
     await has(primary);
     await primary.promote();
@@ -93,7 +93,7 @@ describe('a standby with WAL that the new primary lacks', () => {
     );
   };
 
-  it('acknowledges commits that it does not have, so it must not be in synchronous_standby_names', async () => {
+  it('acknowledges commits that it has not received, so it must not be in synchronous_standby_names', async () => {
     await client.query(`ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (pg03)'`);
     await client.query('SELECT pg_reload_conf()');
     await eventually(async () => (await valueOf(client, 'SHOW synchronous_standby_names')) !== '');

@@ -69,7 +69,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await newer.read(forever), lost);
     });
 
-    it('a write of topology and route is applied exactly once, even if the response from etcd is lost', async () => {
+    it('is written exactly once together with the route, even if the response from etcd is lost', async () => {
       const relay = await Relay.to(servers.member(0).url);
       const topologies = topologiesOf(connect({ endpoints: [relay.url, servers.member(1).url] }));
       await topologies.publish(topologyOf(), undefined, forever);
@@ -83,7 +83,7 @@ describe('topology and history in etcd', () => {
       await relay.close();
     });
 
-    it('an invalid topology is logged, counts as missing for watchers, and can be overwritten', async () => {
+    it('an invalid topology is logged, is reported to watchers as missing, and can be overwritten', async () => {
       const etcd = connect(servers);
       const log = new FakeLog();
       await etcd.put(KEY, '{"timeline":"x"}', forever);
@@ -118,7 +118,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await idsSince(revision), []);
       await history.add(reportOf('S3'), forever);
       assert.deepEqual(await idsSince(revision), ['S3']);
-      // The given revision is higher than the current revision of etcd. This happens after a restore from a backup.
+      // After etcd is restored from a backup, a caller may pass a revision that etcd has not reached yet.
       // `since()` then returns the newest report.
       assert.deepEqual(await idsSince(revision + 1_000n), ['S3']);
     });

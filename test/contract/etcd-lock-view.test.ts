@@ -51,7 +51,7 @@ describe('how other processes see the failover lock in etcd', () => {
         await program.prints(/^\/master\/[0-9a-f]+$/m);
         return () => program.kill();
       },
-      // Nobody renews this 6 s lease. removeDead() watches it for half its TTL before it declares the holder dead.
+      // Nobody renews this 6 s lease. removeDead() declares the holder dead after 3 s (half the TTL) without renewal.
       dead: async (who) => {
         const { id } = await etcd.grantLease(6, forever);
         await etcd.put(`/master/${id.toString(16)}`, lockHolder.serialise(who), forever, id);
@@ -59,7 +59,7 @@ describe('how other processes see the failover lock in etcd', () => {
     });
   });
 
-  it('a lock counts as alive while its lease is renewed, and is not removed', async () => {
+  it('removeDead() returns "alive" and keeps a lock if the holder still renews the lease', async () => {
     const etcd = connect(servers);
     const held = await lockOf(connect(servers), 6_000).acquire(holder, forever);
     const view = new EtcdLockView(etcd, '/master');
@@ -120,7 +120,7 @@ describe('how other processes see the failover lock in etcd', () => {
     const held = await lockOf(etcd).acquire({ ...holder, id: 'the-secret-id' }, forever);
     const told = await refusal();
     assert.match(told, /any more\. Now the lock is held by a switchover on host "pg01", pid 42/);
-    // With the id and the revision, the caller could forge a valid mandate.
+    // If the error showed the holder's id and the lock's revision, the caller could forge a valid mandate.
     assert.doesNotMatch(told, /the-secret-id/);
     assert.doesNotMatch(told, new RegExp(`\\b${held.revision}\\b`));
   });
@@ -129,7 +129,7 @@ describe('how other processes see the failover lock in etcd', () => {
     const etcd = connect(servers);
     const held = await lockOf(etcd).acquire(holder, forever);
     let reads = 0;
-    // etcd answers that the lock is held. But the lock is released before this answer is used.
+    // etcd answers that the lock is held. But the lock is released before verify() receives this answer.
     const late = new EtcdMandateCheck(
       {
         name: etcd.name,

@@ -38,7 +38,7 @@ describe('the failover lock', () => {
     return new EtcdFailoverLock(etcd, '/master', log, ttl);
   }
 
-  /** Tries to take a lock that another process holds. Gives up as soon as it has to wait for this lock. */
+  /** Tries to take the lock while another process holds it. Aborts the attempt as soon as the wait begins. */
   async function giveUp(id: string): Promise<void> {
     const log = new FakeLog();
     const enough = new AbortController();
@@ -78,7 +78,7 @@ describe('the failover lock', () => {
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  it("stores its holder under a key in the format of etcd's own mutex", async () => {
+  it("stores its holder in an etcd key that is named like the keys of etcd's own mutex", async () => {
     const held = await lockOf().acquire(holder, forever);
     const [key, ...others] = await contenders();
     assert.deepEqual(others, []);
@@ -199,12 +199,12 @@ describe('the failover lock', () => {
     await theirs.prints(/^held$/m);
     theirs.write('?\n');
     await theirs.prints(/^kept$/m);
-    // The holder gets no answers from etcd, so only its own clock can tell it that the lease has expired.
+    // Block the answers from etcd. The holder must then use its own clock to notice that the lease has expired.
     relay.hold();
     theirs.signal('SIGSTOP');
     const ours = await lockOf().acquire(holder, forever);
-    // While the process is still frozen, ask it whether it holds the lock. That way, it answers right after SIGCONT,
-    // before any of its timers fire.
+    // Send the question ("do you hold the lock?") while the process is still frozen. The process then answers right
+    // after SIGCONT, before any of its timers fire.
     theirs.write('?\n');
     theirs.signal('SIGCONT');
     await eventually(() => theirs.output.split('\n').length === 4);
@@ -219,7 +219,7 @@ describe('the failover lock', () => {
   it('if etcd is down, the holder treats the lock as lost before the lease can expire', async () => {
     const held = await lockOf({ ttl: SHORT }).acquire(holder, forever);
     await servers.killAll();
-    // The lease cannot be renewed while etcd is down, so it runs out within one TTL.
+    // While etcd is down, the holder cannot renew the lease. So the lease runs out within one TTL.
     await delay(SHORT);
     assert.equal(held.lost.aborted, true);
     const reason: unknown = held.lost.reason;
@@ -275,7 +275,7 @@ describe('the failover lock', () => {
   }
 });
 
-/** Extracts the lease id from the holder's key. The order of `keys` does not show which key holds the lock. */
+/** Returns the lease id of the lock holder. Uses `held`, because the order of `keys` does not identify the holder. */
 function leaseOf(keys: readonly string[], held: HeldLock): string {
   const own = 'key' in held ? String(held.key) : '';
   assert.ok(keys.includes(own));

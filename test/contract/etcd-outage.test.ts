@@ -38,7 +38,7 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('an attempt to transfer the etcd leadership without quorum does not count as contact with etcd', async () => {
+  it('while etcd has no quorum, leadElsewhere() does not update heardAt, the time of the last answer from etcd', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -62,7 +62,8 @@ describe('the etcd client when members fail', () => {
       );
       await hurt(preferred());
       try {
-        // The read detects the failure and switches members before its deadline. The write then goes to a live member.
+        // During the read, the client detects the failure and switches to another member before the read times out.
+        // The write then goes to that live member.
         const reading = await routes.read(forever);
         assert.ok(reading.kind === 'route' && reading.route.address === a);
         assert.equal((await routes.publish(b, reading.route.revision, forever)).kind, 'published');
@@ -76,8 +77,8 @@ describe('the etcd client when members fail', () => {
     it(`a write succeeds even if the client has not noticed yet that its current member is ${what}`, async () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
-      // Before a write, the client checks that the member is alive, unless the member has just answered. Sleep so that
-      // this check is not skipped.
+      // Before a write, the client checks that the member is alive. The client skips this check if the member has just
+      // answered. Sleep, so that the check runs.
       await new Promise((resolve) => setTimeout(resolve, 600));
       await hurt(preferred());
       try {
@@ -114,7 +115,7 @@ describe('the etcd client when members fail', () => {
     });
   }
 
-  it('a watch moves away from a frozen member as soon as any other call switches to another member', async () => {
+  it('a watch leaves a frozen member as soon as a read on the same client switches to another member', async () => {
     const log = new FakeLog();
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd, log));
@@ -182,7 +183,8 @@ describe('the etcd client when members fail', () => {
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log));
     await eventually(() => log.of(events.watchStart).length === 1);
-    // The current member still answers, and would keep the watch open forever. But it has no quorum.
+    // Freeze the other members, so that the current member loses its quorum. The current member still answers.
+    // By default, it would keep the watch open forever. But the client has asked etcd to require a leader.
     for (const member of servers.members.slice(1)) member.freeze();
     try {
       await eventually(() => log.of(events.watchEnd).length === 1);
@@ -291,7 +293,7 @@ describe('the etcd client when members fail', () => {
     const relay = await Relay.to(preferred().url);
     const etcd = connect({ endpoints: [relay.url] }, { timeout: 2_000 });
     await etcd.put('/master', a, forever);
-    // The write succeeds, but its answer never comes. So the client cannot know whether the write has succeeded.
+    // First case: etcd applies the write, but the answer is lost. So the client cannot know the result.
     relay.swallowAnswersAfter(b);
     await assert.rejects(etcd.put('/master', b, forever), (error) => {
       assert.ok(hasCode(error, 'in-doubt'), describeError(error));
@@ -319,7 +321,7 @@ describe('the etcd client when members fail', () => {
     assert.ok(first.kind === 'published');
     relay.swallowAnswersAfter(b);
     await assert.rejects(routes.publish(b, first.revision, forever), (error) => hasCode(error, 'timed-out'));
-    // The write had succeeded. The next attempt notices that, and writes nothing.
+    // The call timed out, but etcd applied the write. The next publish() finds the new route, and writes nothing.
     const second = await routes.publish(b, first.revision, forever);
     assert.deepEqual(second, { kind: 'published', revision: first.revision + 1n });
     // This client knows two members. If the first member does not answer, the client asks the second member. So the
@@ -334,8 +336,8 @@ describe('the etcd client when members fail', () => {
 });
 
 /**
- * Retries a write until etcd accepts it. Do not pass the client under test: the write could make it reconnect sooner
- * than it would on its own.
+ * Retries a write until etcd accepts it. Use a separate client for `etcd`, not the client under test. Otherwise, the
+ * write could make the client under test reconnect sooner than usual.
  */
 async function written(etcd: Etcd, address: string): Promise<void> {
   await eventually(

@@ -56,7 +56,7 @@ describe('pause requests in etcd', () => {
     });
   });
 
-  it('are stored as JSON under the namespace prefix, attached to the lease of the failover lock', async () => {
+  it('are stored as JSON under the namespace prefix, and use the lease of the failover lock', async () => {
     const etcd = connect(servers, { namespace: '/site-a' });
     const held = await acquire(etcd);
     await requestsOf(etcd).write(pause, held, forever);
@@ -73,7 +73,7 @@ describe('pause requests in etcd', () => {
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);
     await requests.write(pause, held, forever);
-    // The test deletes the key of the lock, but hides this from the holder. So etcd itself has to refuse the write.
+    // Delete the lock's key, but keep the holder from noticing the loss. So etcd itself has to refuse the write.
     Object.defineProperty(held, 'lost', { value: forever });
     await servers.etcdctl(['del', '/master/', '--prefix']);
     await assert.rejects(requests.write(pause, held, forever), (error) => {

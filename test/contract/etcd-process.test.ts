@@ -29,7 +29,7 @@ describe('a program that uses etcd', () => {
     ['is dead', () => servers.killAll(), () => undefined],
     ['is frozen', () => servers.member(0).freeze(), () => servers.member(0).thaw()],
   ] as const) {
-    it(`exits on its own after closing its etcd client while etcd ${what}`, async () => {
+    it(`closes its etcd client while etcd ${what}, and then exits on its own`, async () => {
       await hurt();
       try {
         await endsByItself([servers.member(0).url]);
@@ -60,7 +60,7 @@ async function endsByItself(endpoints: readonly string[]): Promise<void> {
   try {
     await program.prints(/^done$/m);
     await eventually(() => program.ended, {
-      what: `the program has exited. Its output before the test began to wait:\n${program.output}${program.errors}`,
+      what: `the program has exited. Before this wait, the program printed:\n${program.output}${program.errors}`,
     });
     assert.equal(await program.exit(), 0, program.output);
     assert.doesNotMatch(program.output, /UNHANDLED/);

@@ -55,7 +55,7 @@ describe('proxies that register in etcd', () => {
     });
   });
 
-  it('write a key with a lease under proxies/, and a permanent key under proxies-seen/', async () => {
+  it('write two keys: one under proxies/ that has a lease, and one under proxies-seen/ that is permanent', async () => {
     const etcd = connect(servers, { namespace: '/site-a' });
     register(etcd).set(proxyOf('app01'));
     const at = async (key: string): Promise<string> => servers.etcdctl(['get', key, '-w', 'json']);

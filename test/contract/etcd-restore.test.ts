@@ -101,7 +101,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
       proxy.state.kind === 'applied' && proxy.state.route.address === address;
     await eventually(() => leadsTo(PG01));
     const backup = await servers.save();
-    // Advance the revision, so that the next route has a higher revision than anything written after the restore.
+    // Advance etcd's revision. The route to pg02 then has a higher revision than anything written after the restore.
     await write(20);
     moveTo(manager, 'pg02');
     await eventually(() => leadsTo(PG02));
@@ -116,7 +116,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     assert.deepEqual(config.writes, [PG01, PG02, PG03], 'clients must never go back to an old primary');
   });
 
-  it('the proxy uses the revision of the restored route, even if the address has not changed', async () => {
+  it('the proxy accepts the lower revision of the restored route, even if the address has not changed', async () => {
     await write(20);
     await servers.etcdctl(['put', '/master', PG01]);
     const config = new FakeConfig();
@@ -133,7 +133,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch is refused if it starts beyond the next revision, because it would miss changes', async () => {
+  it('a watch is refused if it starts later than the current revision + 1, because such a watch would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);
@@ -162,7 +162,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isThere, { limit: 20_000 });
   });
 
-  it('a proxy overwrites its stale registration from the backup', async () => {
+  it('a proxy overwrites its registration if the backup contains an older version', async () => {
     const etcd = connect(servers);
     const registration = proxyRegistration(etcd, { id: 'app01', host: 'app01' }, log);
     run(registration);
@@ -222,8 +222,8 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await servers.etcdctl(['put', keys.entitlement, 'new']);
     await eventually(() => (readings.at(-1)?.revision ?? 0n) > (old?.revision ?? 0n));
     await servers.restore(backup);
-    // Readers ignore a record if they have already seen a higher revision. To make them forget that revision, the store
-    // must report the record as missing before it delivers the restored one.
+    // Watchers ignore a record if they have already seen a higher revision. So the store must first report the record
+    // as missing, which makes the watchers forget the higher revision. Then the store delivers the restored record.
     await eventually(
       () => readings.at(-2)?.kind === 'missing' && readings.at(-1)?.revision === old?.revision,
     );

@@ -23,7 +23,7 @@ describe('the route in etcd', () => {
     await servers.etcdctl(['del', '', '--from-key=true']);
   });
 
-  it('can be replaced only by a writer that knows its current revision', async () => {
+  it('can be replaced only if the writer knows the current revision of the route', async () => {
     const etcd = connect(servers);
     const routes = routesOf(etcd);
     assert.deepEqual(await routes.read(forever), { kind: 'missing', revision: 0n });
@@ -53,7 +53,7 @@ describe('the route in etcd', () => {
     await follow.stop();
   });
 
-  it('follow() immediately reports when the key is created, updated or deleted', async () => {
+  it('follow() immediately reports each creation, update and deletion of the route key', async () => {
     const etcd = connect(servers);
     const log = new FakeLog();
     const follow = new Follow(routesOf(etcd, log));

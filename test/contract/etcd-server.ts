@@ -146,8 +146,8 @@ export class EtcdServers {
   }
 
   /**
-   * Restores a backup, the way an administrator would. Works only with a single etcd member, whose address stays the
-   * same.
+   * Restores a backup, the way an administrator would. Works only if etcd has a single member. That member keeps its
+   * address.
    */
   async restore(file: string): Promise<void> {
     const member = this.member(0);

@@ -76,7 +76,7 @@ describe('the watches of one etcd client', () => {
     await have(0, 0);
   });
 
-  it('begin with a single read for all their keys', async () => {
+  it('read the initial values of all their keys in a single etcd request', async () => {
     const calls = async (method: string): Promise<number> =>
       total(
         await Promise.all(servers.endpoints.map(readMetrics)),

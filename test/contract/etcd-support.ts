@@ -47,7 +47,7 @@ export class Follow {
 
   constructor(routes: RouteStore) {
     this.#running = routes.follow((reading) => this.readings.push(reading), this.#stop.signal);
-    // If the test fails, the client is closed while it still follows the route. Ignore the error that this causes.
+    // After a failed test, closeClients() closes the etcd client while follow() still runs. Ignore the resulting error.
     this.#running.catch(() => undefined);
   }
 

@@ -97,7 +97,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
     const lock = new EtcdFailoverLock(etcd, '/master', new FakeLog(), 20_000);
     const held = await lock.acquire(holder, forever);
     await eventually(() => follow.address !== undefined);
-    // etcd keeps its tokens only in memory.
+    // etcd keeps auth tokens only in memory, so a restart invalidates them.
     await servers.member(0).terminate();
     await servers.startAll();
     const { revision } = await etcd.get('/master', forever);

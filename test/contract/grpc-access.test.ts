@@ -90,7 +90,7 @@ describe('access to the failover API', () => {
     const signed = async (served: Served, name: string, extensions = clientOnly): Promise<NodeApi> =>
       client(served, { tls: await open(await ca.sign(name, extensions)) });
 
-    it('allows a caller if api-operators lists a name or an address from its certificate', async () => {
+    it('allows a caller whose certificate contains a name or an address that api-operators lists', async () => {
       const served = await startTls(['dba01', 'dba02.example.com', '10.0.0.7'], []);
       const san = (names: string): string => `${clientOnly}\nsubjectAltName=${names}`;
       for (const api of [

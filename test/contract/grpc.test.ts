@@ -271,7 +271,7 @@ describe('the failover API', () => {
         raw('health_check', {}, { deadline: Date.now() + 2_900 }),
       ]);
       assert.match(health.parts[0]?.message ?? '', /no answer within 2\.55s/);
-      // The server waits until shortly before the deadline of the caller, so that its answer arrives in time.
+      // The server stops waiting shortly before the caller's deadline, so that the caller gets the answer in time.
       assert.match(JSON.stringify(response), /no answer within 2\.[0-6]\d*s/);
     } finally {
       node.hangs = false;

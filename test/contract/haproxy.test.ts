@@ -33,7 +33,7 @@ describe('a generated config file for a real HAProxy', () => {
   let stop: AbortController;
   let running: Promise<void>;
 
-  /** The template that pgcm ships, with the ports of this test, and without the `log`, `user` and `group` lines. */
+  /** Returns pgcm's HAProxy template. Inserts this test's ports, and removes the `log`, `user` and `group` lines. */
   const shipped = (): string =>
     readFileSync(packageFile('templates', 'haproxy.cfg.template'), 'utf8')
       .replace(/^ {4}(log|user|group) .*\n/gm, '')
@@ -100,7 +100,7 @@ describe('a generated config file for a real HAProxy', () => {
       reload: haproxy.reload,
       timeout: 10_000,
     });
-    // Start with a config file that names no PostgreSQL server, like that of a freshly installed HAProxy.
+    // Start like a freshly installed HAProxy: the config file names no PostgreSQL server.
     writeFileSync(
       haproxy.file,
       'defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n',
@@ -139,7 +139,7 @@ describe('a generated config file for a real HAProxy', () => {
       const readers = await Promise.all(Array.from({ length: 8 }, () => whereIs(ports.replicas)));
       return [...new Set(readers)].sort().join(' ');
     };
-    // HAProxy's old worker still accepts clients for a moment after the reload. It connects them to the old servers.
+    // For a moment after the reload, HAProxy's old worker still accepts clients, and uses the old list of standbys.
     await eventually(async () => (await servers()) === `${FIRST} ${THIRD}`, {
       limit: 10_000,
       what: 'readers reach only the two standbys',

@@ -73,7 +73,7 @@ describe('the HTTP server of a daemon', () => {
     return answer;
   }
 
-  it('answers GET and HEAD with 200 or 503, and with the reason in one line', async () => {
+  it('answers GET and HEAD with 200 or 503; the body of a GET response gives the reason in one line', async () => {
     const { status, body, headers } = await ask('/primary');
     assert.deepEqual([status, body], [200, 'the primary\n']);
     assert.equal(headers['cache-control'], 'no-store');
@@ -174,7 +174,7 @@ describe('the HTTP server of a daemon', () => {
       );
       return true;
     });
-    // The same happens if the other program is not pgcm.
+    // The error code is the same if a program other than pgcm uses the port.
     const other = createServer().listen(0, '127.0.0.1');
     await once(other, 'listening');
     const taken = (other.address() as AddressInfo).port;

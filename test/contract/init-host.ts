@@ -30,7 +30,7 @@ else:
     s.send("\\n".join(sys.argv[1:]).encode())
 `;
 
-/** Runs docker/init.py, the init process of the playground's hosts, as PID 1 in new pid and mount namespaces. */
+/** Runs docker/init.py as PID 1 in new pid and mount namespaces. In the playground, it is the init of each host. */
 export class InitHost {
   readonly folder = mkdtempSync(join(tmpdir(), 'pgcm-init-'));
   readonly say = `python3 ${join(this.folder, 'say.py')}`;
@@ -91,7 +91,7 @@ export class InitHost {
     return Number(this.read(`run/services/${service}/restarts`));
   }
 
-  /** Runs a command inside the namespaces, where processes have different pids than outside. @returns its stdout */
+  /** Runs a command in the namespaces of init, and returns its stdout. The pids there differ from the pids outside. */
   inside(...argv: readonly string[]): string {
     const result = spawnSync(
       'nsenter',

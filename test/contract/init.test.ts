@@ -84,7 +84,7 @@ describe('docker/init.py as PID 1', () => {
     assert.equal(host.read('env'), `2500000 ${host.file('run/notify/a')}`);
   });
 
-  it('starts a service only when the service in its `after` key is ready', async () => {
+  it('a service with `after = ["early"]` starts only when the service `early` is ready', async () => {
     host.start(
       service('late', 'echo late >> FOLDER/order; exec sleep 1000', 'after = ["early"]') +
         service(
@@ -102,8 +102,10 @@ describe('docker/init.py as PID 1', () => {
   });
 
   it('when a service exits, kills its process group and the programs in `companions`, but nothing else', async () => {
-    // The service leaves three processes behind when it exits: one in its process group, one in its own session like a
-    // daemon, and one whose program is listed in `companions`.
+    // The service leaves three processes behind when it exits:
+    // - `sleep 1111` is in the process group of the service.
+    // - `sleep 2222` runs in a separate session, like a daemon.
+    // - `companion 3333` also runs in a separate session, but its program is listed in `companions`.
     const script = `
       cp /bin/sleep FOLDER/companion
       sleep 1111 &

@@ -114,7 +114,7 @@ describe('the join service, with a real etcd', () => {
   };
   const database = { kind: 'database', postgres: ['17', '15'], etcd: '3.5' };
 
-  it('gives a new database host the CA key and the secrets, so that further hosts can join through it', async () => {
+  it('gives a new database host the CA key and the secrets, so that this host can admit further hosts', async () => {
     const answer = await joinAs('pg02', await newToken('database'), database);
     assert.deepEqual(answer, {
       ...{ authority: authority.cert, authorityKey: authority.key, secrets, files: {} },
@@ -161,7 +161,7 @@ describe('the join service, with a real etcd', () => {
     );
   });
 
-  it('renews a certificate only if the host presents one that this cluster issued', async () => {
+  it('renews the certificate of a host only if this cluster issued the current certificate', async () => {
     const renewal = { publicKey: publicKeyOf(newKey()) };
     const ca = authority.cert;
     await refused(ask({ host, path: '/renew' }, renewal, renewAnswer, { ca }, forever), /does not belong/);

@@ -25,9 +25,9 @@ export interface LockSetup {
  * Tests for each implementation of FailoverLock, LockView and MandateCheck. `make` must return a setup in which nobody
  * holds the lock.
  *
- * The lock allows only one switchover at a time. To prove that it holds the lock, a switchover sends a mandate with
- * each request: the switchover id and the etcd revision of the lock. The switchovers of pgsql-cluster-manager are
- * anonymous: they send no mandate, and their lock names no holder.
+ * The lock allows only one switchover at a time. A switchover sends a mandate with each request, to prove that it holds
+ * the lock. The mandate contains the switchover id and the etcd revision of the lock. The switchovers of
+ * pgsql-cluster-manager are anonymous: they send no mandate, and their lock names no holder.
  */
 export function lockViewContract(make: () => Promise<LockSetup>): void {
   it('shows the holder only while the lock is held', async () => {
@@ -59,7 +59,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await next.release(forever);
   });
 
-  it('a request that belongs to no switchover is allowed unless a pgcm switchover holds the lock', async () => {
+  it('requests that are not part of a switchover are refused only while a pgcm switchover holds the lock', async () => {
     const { lock, mandates, view, original } = await make();
     await mandates.verify(undefined, forever);
     const held = await lock.acquire(holder, forever);
@@ -83,7 +83,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await end();
   });
 
-  it('removes a stale lock, but not a lock that another holder has taken since', async () => {
+  it('removes a stale lock, but not the new lock of the next holder', async () => {
     const { lock, view, dead } = await make();
     await dead(holder);
     const found = await view.owner(forever);

@@ -13,8 +13,9 @@ import { connect, forever } from './etcd-support.js';
 import { NativeMember, type LogLine, type Place } from './native-member.js';
 
 /**
- * A cluster whose PostgreSQL is run by real `pgcm supervise` processes, with a real etcd. The test process must run as
- * the same OS user as PostgreSQL (see becomeServerUser). Each member has a loopback address of its own, like a host.
+ * A test cluster with a real etcd. On each member, a real `pgcm supervise` runs PostgreSQL. Each member has its own
+ * loopback address, so the members look like separate hosts. The test process must run as the same OS user as
+ * PostgreSQL (see becomeServerUser).
  */
 export class NativeCluster {
   readonly etcd: EtcdServers;
@@ -98,8 +99,8 @@ export class NativeCluster {
       if (roles.filter((role) => role === 'primary').length !== 1) return false;
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
-      // Wait until every member has written its status report to etcd. Before that, a newly started pgcm does not know
-      // the other members, and might promote the old primary again.
+      // Wait until every member has written its status report to etcd. Until then, a newly started pgcm does not know
+      // the other members. If a test stopped the primary now, pgcm might promote the same member again.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());
@@ -117,7 +118,7 @@ export class NativeCluster {
     return text === '' ? undefined : entitlement.parse(Buffer.from(text.trim()), keys.entitlement);
   }
 
-  /** Returns the status report that `pgcm supervise` on this host has written to etcd. */
+  /** Returns the status report that `pgcm supervise` on the given member has written to etcd. */
   async report({ name }: NativeMember): Promise<MemberReport | undefined> {
     const key = `${keys.coordination}reports/${name}`;
     const text = await this.etcd.etcdctl(['get', key, '--print-value-only']);
@@ -156,10 +157,6 @@ export class NativeCluster {
     await this.etcd.stop();
     this.#network.release();
   }
-
-  killAll(): void {
-    for (const member of this.members) member.killAll();
-  }
 }
 
 function isTold({ event, level }: LogLine): boolean {
@@ -168,7 +165,7 @@ function isTold({ event, level }: LogLine): boolean {
 
 /**
  * A query that tells whether a member accepts writes. Right after a promotion, all commits block, because
- * `synchronous_standby_names` lists a nonexistent standby, `pgcm_barrier`. pgcm removes this entry once it has recorded
- * the promotion in etcd.
+ * `synchronous_standby_names` lists a nonexistent standby, `pgcm_barrier`. pgcm first records the promotion in etcd,
+ * and then removes `pgcm_barrier`.
  */
 const WRITES = `SELECT NOT pg_is_in_recovery() AND current_setting('synchronous_standby_names') NOT LIKE '%pgcm_barrier%'`;

@@ -26,7 +26,7 @@ becomeServerUser();
 /**
  * In a native cluster, pgcm itself runs PostgreSQL. After each operator mistake, pgcm must log the problem and how to
  * fix it. The data directory must stay unchanged until the mistake is corrected. Clock skew cannot be tested here,
- * because all members share one machine: see test/unit/native-observer.test.ts.
+ * because all members share one machine. The tests for clock skew are in test/unit/native-observer.test.ts.
  */
 describe('mistakes and accidents on a native cluster', () => {
   let cluster: NativeCluster;
@@ -95,7 +95,7 @@ describe('mistakes and accidents on a native cluster', () => {
     const [data, disk] = [`${standby.data}-old`, join(smallDisk, 'data')];
     renameSync(standby.data, data);
     cpSync(data, disk, { recursive: true });
-    // Node.js 24 does not copy the permissions of folders.
+    // In Node.js 24, cpSync does not copy the permissions of folders.
     chmodSync(disk, 0o700);
     symlinkSync(disk, standby.data);
     const filler = join(smallDisk, 'filler');

@@ -98,7 +98,7 @@ export class NativeMember {
       if (name !== 'postgres') symlinkSync(join(BINARIES, name), join(folder, name));
     }
     const text = `#!/bin/sh
-# Set the address only for a normal start (first argument -D). Single-user mode (--single) needs none.
+# Set listen_addresses only for a normal start (first argument -D). Single-user mode (--single) needs no address.
 [ "$1" != -D ] || set -- "$@" -c listen_addresses=${this.address}
 exec ${BINARIES}/postgres "$@"
 `;
@@ -148,7 +148,8 @@ exec ${BINARIES}/postgres "$@"
   }
 
   /**
-   * Creates and starts a PostgreSQL instance that pgcm does not manage. @param settings extra lines for postgresql.conf
+   * Creates and starts a PostgreSQL instance that pgcm does not manage.
+   * @param settings extra lines for postgresql.conf
    */
   async startForeign(settings: string): Promise<void> {
     const { data, folder } = this;
@@ -267,10 +268,7 @@ exec ${BINARIES}/postgres "$@"
     this.#folder.remove();
   }
 
-  /**
-   * Kills `pgcm supervise` and the postmaster. The children of the postmaster then exit on their own. This function is
-   * synchronous, so it also works in the test process's exit handler.
-   */
+  /** Kills `pgcm supervise` and the postmaster. The children of the postmaster then exit on their own. */
   killAll(): void {
     this.#supervise?.kill();
     if (this.postmaster === 0) return;

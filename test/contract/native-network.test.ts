@@ -8,7 +8,10 @@ import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
 
-/** Start a root shell before dropping privileges. The test needs it to change the firewall in its network namespace. */
+/**
+ * A root shell, started before this process drops its privileges. The test uses this shell to change the firewall of
+ * the test's network namespace.
+ */
 const root = spawn('sh', [], { stdio: ['pipe', 'pipe', 'inherit'] });
 export const onlyInFullRun = 'the contract test `native` already checks promotions with real processes';
 
@@ -35,7 +38,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby waits while the primary shows signs of life in etcd, and takes over after a crash', async () => {
+  it('the standby is not promoted while the primary still answers through etcd, but is promoted when the primary crashes', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

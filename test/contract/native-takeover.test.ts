@@ -13,7 +13,7 @@ describe('an existing database', () => {
   });
   after(() => cluster.remove());
 
-  it('pgcm create takes over a running primary with its data, settings and clients, without a restart', async () => {
+  it('`pgcm create` takes over a running primary without a restart, and keeps its data, settings and clients', async () => {
     const first = cluster.add();
     await first.startForeign('work_mem = 5MB');
     await first.ask('CREATE TABLE precious AS SELECT 42 AS n');

@@ -33,7 +33,7 @@ describe('a native cluster after a power failure of all hosts', () => {
     const reason = /These members of etcd do not answer: http.*systemctl start pgcm-etcd/s;
     await eventually(async () => reason.test((await cluster.member('pg01').pgcm('status')).stdout), {
       limit: 60_000,
-      what: 'pgcm status names the members of etcd that do not answer',
+      what: '`pgcm status` lists the etcd members that do not answer',
     });
 
     await cluster.etcd.startAll();

@@ -76,7 +76,8 @@ describe('a native cluster', () => {
     clusterManagerContract(async () => {
       const primary = await cluster.primary();
       const on = (name: string): ManagerOnHost => managers.get(name) ?? assert.fail();
-      // The managers have just started. Each of them learns about the other members through its own watch in etcd.
+      // The cluster managers have just started. Each one learns about the members through its own etcd watch. So wait
+      // until each one sees the primary.
       for (const manager of managers.values()) {
         await eventually(async () => (await manager.look(never)).topology.primary.kind === 'one');
       }

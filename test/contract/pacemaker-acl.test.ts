@@ -13,8 +13,8 @@ const run = async (program: string, ...args: readonly string[]): Promise<string>
   (await promisify(execFile)(program, args, { timeout: 60_000 })).stdout;
 
 /**
- * Runs a command as the system user of `pgcm supervise`, but without the Linux capability that lets this service read
- * PostgreSQL's files.
+ * Runs a command as `pgcm`, the system user of `pgcm supervise`. The real service also has a Linux capability to read
+ * PostgreSQL's files. The command does not get this capability.
  */
 const asPgcm = (...command: readonly string[]): Promise<string> =>
   run('setpriv', ...['--reuid=pgcm', '--regid=pgcm', '--init-groups', '--inh-caps=-all'], '--', ...command);
@@ -89,16 +89,17 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await eventually(async () => /Promoted: \[/.test(await run('crm_mon', '-1')), { limit: 60_000 });
   await run('crm_resource', '--fail', '--resource', 'pgsql', '--node', node);
   await eventually(failures, { limit: 60_000 });
-  // crm_resource reports success even if it was not allowed to clean up. So check that the failure is gone.
+  // crm_resource reports success even if the ACLs deny the cleanup. So check that crm_mon no longer shows the failure.
   await asPgcm('crm_resource', '--cleanup', '--resource', 'msPostgresql', '--node', node);
   await eventually(async () => !(await failures()), { limit: 30_000 });
 
-  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test sets a dummy
-  // score, `master-other`, because the test resource's agent (Stateful) already sets `master-pgsql`.
+  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test cannot use
+  // the real score, `master-pgsql`, because the Stateful agent already sets it. So the test sets `master-other`.
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));
-  // Pacemaker 3 refuses the score, as docs/security.md warns. Remove that warning if a later version accepts it.
+  // Pacemaker 3 refuses the score, and docs/security.md warns about this. If a later version of Pacemaker accepts the
+  // score, remove the warning.
   const isRefused = (): boolean =>
     readFileSync('/var/log/pacemaker/pacemaker.log', 'utf8').includes('Could not write master-other');
   const [, major] = /^Pacemaker (\d+)/.exec(await run('pacemakerd', '--version')) ?? [];

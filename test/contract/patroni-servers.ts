@@ -46,7 +46,7 @@ export class PatroniServers {
       const outputs = members.map(({ name, process }) => `${name}: ${process.output.slice(-2_000)}`);
       await servers.stop();
       throw new Error(
-        `Patroni did not start a primary and two streaming standbys. Its output on each member:\n${outputs.join('\n')}`,
+        `Patroni did not start a primary and two streaming standbys. The output of Patroni on each member:\n${outputs.join('\n')}`,
         {
           cause: error,
         },
@@ -79,7 +79,7 @@ export class PatroniServers {
     };
   }
 
-  /** Whether every Patroni says that its PostgreSQL runs, and every standby streams from the leader. */
+  /** True if every Patroni reports its PostgreSQL as running, and all standbys stream from the primary. */
   async isComplete(): Promise<boolean> {
     const statuses = await Promise.all(
       this.members.map(async ({ url, process }) => {

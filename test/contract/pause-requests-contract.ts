@@ -20,13 +20,13 @@ const release: PauseRequest = { ...pause, phase: 'release', release: 42n };
 export interface PauseRequestsSetup {
   readonly requests: PauseRequests;
   readonly acquire: () => Promise<HeldLock>;
-  /** Makes `held` lose the failover lock, which prevents two switchovers from running at the same time. */
+  /** Takes the failover lock away from its holder, `held`. (This lock allows only one switchover at a time.) */
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 
 /**
- * Tests for each implementation of PauseRequests, through which a switchover asks all proxies to pause their clients.
- * `make` must return a fresh setup: no request is stored, and the failover lock is free.
+ * Tests for each implementation of PauseRequests. A switchover uses this interface to ask all proxies to pause their
+ * clients. `make` must return a fresh setup: no request is stored, and the failover lock is free.
  */
 export function pauseRequestsContract(make: () => Promise<PauseRequestsSetup>): void {
   it('starts empty, with no request to read or clear', async () => {

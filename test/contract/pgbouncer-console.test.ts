@@ -68,7 +68,10 @@ describe("PgBouncer's console", () => {
   const slowServers = async (): Promise<number> =>
     (await server.console('SHOW SERVERS')).filter((row) => row['database'] === 'slow').length;
 
-  /** Runs `work` while PgBouncer logs in to PostgreSQL for the database `slow`. Each such login takes `seconds`. */
+  /**
+   * Adds the database `slow` to PgBouncer. For this database, each login to PostgreSQL takes `seconds` seconds. Runs
+   * `work` while the first login is in progress.
+   */
   async function duringLogin(seconds: number, work: () => Promise<void>): Promise<void> {
     const slow = `slow = host=127.0.0.1 port=${postgres.port} dbname=postgres connect_query='SELECT pg_sleep(${seconds})'`;
     server.writeDatabases(`${app('127.0.0.1')}\n${slow}`);
@@ -90,7 +93,7 @@ describe("PgBouncer's console", () => {
     duringLogin(0.5, async () => {
       const writer = await server.connect('slow');
       const reader = await server.connect('slow');
-      // The transaction occupies the only server connection, so the reader's query causes another login.
+      // The transaction occupies the only server connection, so PgBouncer must log in again for `reader`.
       await writer.query('BEGIN');
       const reading = reader.query('SELECT 1');
       await eventually(async () => (await slowServers()) === 2);
@@ -113,7 +116,7 @@ describe("PgBouncer's console", () => {
       assert.equal(await bouncer.resume(soon()), 'resumed');
     }));
 
-  it('after a pause is aborted, the transaction that blocked it can commit, and other clients continue immediately', async () => {
+  it('aborting a pause lets other clients continue immediately, and the transaction that blocked the pause can commit', async () => {
     const writer = await server.connect('app');
     const other = await server.connect('app');
     await writer.query('CREATE TABLE kept (id int)');
@@ -200,7 +203,7 @@ describe("PgBouncer's console", () => {
     assert.equal(await bouncer.resume(soon()), 'was-not-paused');
   });
 
-  it('shows the pool mode, the number of clients that wait during a pause, and their longest wait', async () => {
+  it('during a pause, reports the number of waiting clients and the longest wait; also reports the pool mode', async () => {
     const client = await server.connect('app');
     await client.query('SELECT 1');
     const pool = async (): Promise<BouncerPool | undefined> =>
@@ -218,8 +221,8 @@ describe("PgBouncer's console", () => {
     await eventually(async () => ((await pool())?.longestWait ?? 0) > 300);
     const seen = await pool();
     assert.ok(seen?.clientsWaiting === 1);
-    // PgBouncer updates its clock only once in each iteration of its main loop. So the reported wait may be a bit too
-    // long.
+    // PgBouncer updates its clock only once in each iteration of its main loop. So PgBouncer may record too early a
+    // start time, and report a slightly longer wait than the real one.
     assert.ok(seen.longestWait <= performance.now() - begun + 50, String(seen.longestWait));
     await bouncer.resume(soon());
     await waiting;

@@ -45,7 +45,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     return [primary, standby];
   };
 
-  /** Where `timeline` ended, according to the history of the new primary. */
+  /** Returns the WAL position at which `timeline` ended. Reads it from the timeline history of the new primary. */
   const left = async (primary: PostgresServer, timeline: number): Promise<TimelineSwitch> => {
     const { history } = await readPrimaryHistory(options(primary), never);
     return (

@@ -46,7 +46,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     primary = await startPostgres({ settings: { wal_receiver_status_interval: '10s' } });
     await run(
       primary,
-      // The role `checkpoints` may run CHECKPOINT. Before PostgreSQL 15, only a superuser may do that.
+      // The role `checkpoints` may run CHECKPOINT. Before PostgreSQL 15, the role must be a superuser for this.
       `DO $$ BEGIN
          CREATE ROLE checkpoints LOGIN SUPERUSER;
          IF current_setting('server_version_num')::int >= 150000 THEN
@@ -130,7 +130,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     }
   });
 
-  it('a standby reports whether it receives WAL, and its lag. A primary reports neither', async () => {
+  it('a standby reports its lag and whether it receives WAL, but a primary reports neither', async () => {
     const there = connect(standby);
     try {
       assert.deepEqual(await postgres.replication(never), { receiving: false, lag: undefined });
@@ -175,8 +175,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
   });
 
   it('an idle standby does not count as frozen, even if it reports its position rarely', async () => {
-    // An idle standby reports its position only every 10 s. So inspect() writes a WAL record, which a healthy standby
-    // acknowledges at once.
+    // An idle standby reports its position only every 10 s, so it could look frozen. To find out, inspect() writes a
+    // WAL record. A healthy standby acknowledges this record at once.
     for (let i = 0; i < 3; i += 1) assert.equal((await sender()).stale, undefined);
   });
 

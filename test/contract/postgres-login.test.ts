@@ -82,11 +82,11 @@ describe('logging in to a PostgreSQL that asks for the password in clear text', 
     await assert.rejects(full, /TLS failed: .*127\.0\.0\.2/);
   });
 
-  it('pgcm logs in over the unix socket without TLS, because nobody can eavesdrop on it', async () => {
+  it('pgcm logs in over the unix socket without TLS, because nobody can eavesdrop on a unix socket', async () => {
     assert.equal(await isEncrypted({ ...optionsOf(postgres.port), socketDir: postgres.folder }), false);
   });
 
-  it('if the health probe cannot log in, it reports why, but the server still counts as alive', async () => {
+  it('a health probe that cannot log in reports the reason, but still counts the server as alive', async () => {
     const probeOf = (tls?: PostgresTls): PostgresRouteProbe =>
       new PostgresRouteProbe({ ...optionsOf(postgres.port, tls), timeout: 20_000 });
     const plain = await probeOf().find(address, soon());
@@ -128,7 +128,10 @@ describe('a server that pretends to be PostgreSQL', () => {
 
   for (const [how, given] of [
     ['asks for the password in clear text', [asksClearText]],
-    ['first asks for the MD5 hash of the password, and then for clear text', [asksMd5, asksClearText]],
+    [
+      'first asks for the MD5 hash of the password, and then for the password itself',
+      [asksMd5, asksClearText],
+    ],
   ] as const) {
     it(`does not get the password in clear text if it ${how}`, async () => {
       answers = given;
@@ -139,7 +142,7 @@ describe('a server that pretends to be PostgreSQL', () => {
     });
   }
 
-  it('does not get the password if it refuses the TLS that pgcm requires', async () => {
+  it('does not get the password if pgcm requires TLS and the server refuses TLS', async () => {
     answers = [hasNoTls, asksClearText];
     const tls = { mode: 'require', ca: undefined } as const;
     await assert.rejects(isEncrypted(optionsOf(port, tls)), /TLS failed: .*does not support SSL/);

@@ -106,8 +106,8 @@ export async function startPostgres({
 let empty: string | undefined;
 
 /**
- * Runs initdb once, and returns its data directory. Each new primary copies this directory, which is ten times faster
- * than initdb. As a result, all primaries of a test file have the same system identifier.
+ * Returns a data directory that initdb creates on the first call. Each new primary gets a copy of this directory,
+ * because copying is ten times faster than initdb. So all primaries of a test file have the same system identifier.
  */
 function emptyData(): string {
   if (empty !== undefined) return empty;

@@ -11,7 +11,7 @@ export class Program {
     this.#child = spawn(file, args, { env: { PATH: process.env['PATH'], ETCDCTL_API: '3' } });
     this.#child.stdout.setEncoding('utf8').on('data', (text: string) => (this.#stdout += text));
     this.#child.stderr.setEncoding('utf8').on('data', (text: string) => (this.#stderr += text));
-    // The program may already have exited by the time a test writes to its stdin.
+    // Ignore write errors: a test may write to stdin after the program has exited.
     this.#child.stdin.on('error', () => undefined);
   }
 

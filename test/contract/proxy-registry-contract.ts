@@ -24,7 +24,7 @@ export function proxyRegistryContract(make: () => Promise<ProxyRegistrySetup>): 
     assert.equal(await registry.forget('app01', forever), false);
   });
 
-  it('lists the latest state of running proxies, and remembers stopped ones until forget()', async () => {
+  it('lists the latest state of running proxies, and remembers a stopped proxy until forget() is called', async () => {
     const { registry, registrationOf } = await make();
     const ids = async (): Promise<readonly string[]> =>
       (await registry.list(forever)).proxies.map(({ id }) => id);

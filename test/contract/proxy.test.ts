@@ -73,7 +73,7 @@ describe('the proxy with a real PgBouncer', () => {
     await server.stop();
   });
 
-  it('connects clients to the published primary, and moves paused clients to a new one without errors', async () => {
+  it('connects clients to the primary that the route names, and moves paused clients to a new primary without errors', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);
@@ -136,7 +136,7 @@ describe('the proxy with a real PgBouncer', () => {
     assert.equal(log.of(events.pgbouncerError).length, 1);
   });
 
-  it('sends no RELOAD after a restart of PgBouncer, which has just read pgbouncer.ini anyway', async () => {
+  it('sends no RELOAD after PgBouncer restarts, because PgBouncer reads pgbouncer.ini at startup', async () => {
     routes.put(FIRST);
     await start();
     await applied(FIRST);
@@ -161,7 +161,7 @@ describe('the proxy with a real PgBouncer', () => {
     assert.equal((await server.bouncer.databases(soon()))[0]?.host, SECOND);
   });
 
-  it('does not report a route as applied if PgBouncer does not use it', async () => {
+  it('reports a route as applied only when PgBouncer really uses the route', async () => {
     writeTemplate('not an entry\napp = host={{.Host}}');
     routes.put(FIRST);
     await start();

@@ -17,7 +17,7 @@ import { startPostgres, type PostgresServer } from './postgres-server.js';
 const [PRIMARY, SECOND, THIRD] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'] as const;
 const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
-/** Returns the state of three members as pgcm publishes it in etcd. The members in `down` are marked as down. */
+/** Returns a list of three members, in the form that pgcm publishes in etcd. Marks the members in `down` as down. */
 function cluster(primary: string, ...down: readonly string[]): PublishedTopology {
   const whole = topologyOf(primary);
   const at: Readonly<Record<string, string>> = { pg01: PRIMARY, pg02: SECOND, pg03: THIRD };
@@ -127,7 +127,7 @@ describe('a read-only database entry in a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('is removed when no standby is healthy, or falls back to the primary if so configured', async () => {
+  it('when no standby is healthy, the entry is removed, or points to the primary if that fallback is configured', async () => {
     views.topology = cluster('pg01', 'pg02', 'pg03');
     await eventually(() => entry() === undefined);
     await eventually(

@@ -1,6 +1,6 @@
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 
-/** A TCP relay on a free port of this machine. A test can make it lose messages. */
+/** A TCP relay on a free port of this machine. A test can tell the relay to lose messages. */
 export class Relay {
   readonly url: string;
   readonly #server: Server;
@@ -30,7 +30,7 @@ export class Relay {
     }
   }
 
-  /** Stops forwarding the server's responses to the next client that sends `text`. */
+  /** The next time a client sends `text`, the relay stops forwarding the server's responses to this client. */
   swallowAnswersAfter(text: string): void {
     this.#onText = { text, act: (_client, target) => target.pause() };
   }

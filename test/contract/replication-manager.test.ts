@@ -20,7 +20,7 @@ const KEY = '/pgcm/entitlement';
 
 /**
  * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/agent.md):
- * - The record: a key in etcd. It says who is the primary, on which timeline, and who may be promoted.
+ * - The record: a key in etcd. It names the primary, its timeline, and the members that may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted. From then on, commits wait for this standby.
  * - The barrier: a value of `synchronous_standby_names` that no standby can fulfil. While it is set, all commits wait.
  */
@@ -131,9 +131,7 @@ describe('the replication manager with real servers', () => {
     const came = performance.now();
     const receiver = await standby('pg02');
     await entitles('pg02');
-    t.diagnostic(
-      `the standby was entitled after ${Math.round(performance.now() - came)} ms, including its startup time`,
-    );
+    t.diagnostic(`starting and entitling the standby took ${Math.round(performance.now() - came)} ms`);
     await client.query('INSERT INTO t VALUES (1)');
     const went = performance.now();
     await receiver.end();
@@ -147,9 +145,9 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(log.of(events.entitlementError), []);
   });
 
-  it('replaces a lost standby without ever entitling one that lacks an acknowledged commit', async (t) => {
+  it('replaces a lost standby, and never entitles a standby that lacks an acknowledged commit', async (t) => {
     // Make idle standbys report their WAL position only once a minute. The manager sets the barrier while it replaces a
-    // standby, and must lift it without waiting for the next periodic report.
+    // standby. The manager must then remove the barrier without waiting for the next of these reports.
     await client.query(`ALTER SYSTEM SET wal_receiver_status_interval = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -179,7 +177,7 @@ describe('the replication manager with real servers', () => {
       receivers.set(entitled, await standby(entitled, entitled, 60));
     }
     t.diagnostic(
-      `after each loss of a standby, replacing it and making 30 commits took ${waits.join(', ')} ms; the test made ${load.count} commits and ${watch.looks} checks in total`,
+      `time from each loss of a standby to 30 commits with its replacement: ${waits.join(', ')} ms; the test made ${load.count} commits and ${watch.looks} checks in total`,
     );
     assert.equal(log.of(events.entitlementChange).filter(({ plan }) => plan === 'shrink').length, 0);
     await load.end();
@@ -236,7 +234,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('does not mistake a killed postmaster on the primary for a lost standby', async () => {
+  it('when the postmaster of the primary is killed, does not conclude that the standby is lost', async () => {
     await confirm();
     manage();
     await standby('pg02');
@@ -291,7 +289,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('updates the record before it removes a barrier left behind by an interrupted promotion', async () => {
+  it('if an interrupted promotion left the barrier set, first updates the record, and then removes the barrier', async () => {
     await setNames(client, 'FIRST 1000 (pgcm_barrier)');
     await confirm();
     manage();
@@ -360,7 +358,7 @@ describe('the replication manager with real servers', () => {
     assert.equal((await record()).counter, 1);
   });
 
-  it('refuses to entitle a standby with an unknown name or with the replication slot of another standby', async () => {
+  it('does not entitle a standby that has an unknown name, or that uses the replication slot of another standby', async () => {
     await confirm();
     manage();
     await standby('stranger');
@@ -415,7 +413,10 @@ async function writes(server: PostgresServer): Promise<{ readonly count: number;
   };
 }
 
-/** Checks repeatedly that each connected entitled standby has all commits that were acknowledged before the check. */
+/**
+ * Checks this rule in a loop: if a standby is entitled and connected, it has every acknowledged commit. Each check
+ * counts only the commits that were acknowledged before the check began.
+ */
 async function invariant(
   server: PostgresServer,
   store: EtcdEntitlementStore,

@@ -21,9 +21,9 @@ const SECOND = '127.0.0.2';
 const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
 /**
- * The setup from docs/manual.md: each PgBouncer has its own config file, which includes the file that pgcm writes. The
- * file from pgcm contains only [databases], because a second [pgbouncer] section would reset the settings of the first
- * one to their defaults.
+ * This is the setup from docs/manual.md. Each PgBouncer has its own config file, with an %include of the file that pgcm
+ * writes. The included file contains only [databases]. If both files had a [pgbouncer] section, the second section
+ * would reset the settings of the first section to their defaults.
  */
 describe('two PgBouncers behind one port (so_reuseport)', () => {
   const root = serverFolder('reuse');

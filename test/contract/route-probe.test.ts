@@ -114,7 +114,7 @@ describe('the probe of the primary', () => {
     });
   }
 
-  it('notices on an open connection that ALTER SYSTEM has made the server read-only', async () => {
+  it('notices, without reconnecting, that ALTER SYSTEM has made the server read-only', async () => {
     const client = await primary.connect();
     const { port } = primary;
     const probe = new PostgresRouteProbe({
@@ -159,7 +159,7 @@ describe('the probe of the primary', () => {
       }
     });
 
-    it(`${kind}: a server that is shutting down rejects clients`, async () => {
+    it(`${kind}: reports that the server rejects clients during a shutdown`, async () => {
       const client = await standby.connect();
       // A smart shutdown waits for this client.
       standby.signal('SIGTERM');
@@ -188,7 +188,7 @@ describe('the probe of the primary', () => {
     });
   }
 
-  it('reuses one connection, notices at once when it drops, and reconnects', async () => {
+  it('reuses one connection; if this connection is closed, notices at once and reconnects', async () => {
     const server = await startPostgres();
     const { port } = server;
     const probe = new PostgresRouteProbe({
@@ -240,7 +240,7 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('uses a shorter timeout for the first probe after the server has closed the persistent connection', async () => {
+  it('if the server closes the persistent connection, the next probe has a shorter timeout', async () => {
     const relay = await Relay.to(primary.port);
     const probe = new PostgresRouteProbe({
       ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },

@@ -49,13 +49,14 @@ describe('whether a standby can stream from the primary', () => {
     await startAsStandbyOf(next, old);
     const why = /timeline 2 at .*, and pg02 left this timeline at/;
     differs(await compare(old.options, next.upstream, never), why);
-    // The result is the same if PostgreSQL does not run, for example because it refuses to start with this data.
+    // compare() gives the same result if the old primary is stopped. That matters because PostgreSQL may refuse to
+    // start with this data.
     await old.ask('CHECKPOINT');
     await old.end('SIGINT');
     differs(await compare(old.options, next.upstream, never), why);
   });
 
-  it('two different timelines with the same number are told apart, and a rewind is refused', async () => {
+  it('if two different timelines have the same number, pgcm notices the difference and refuses to rewind', async () => {
     await disconnect(next);
     await next.promote();
     await next.ask('INSERT INTO t SELECT -2 FROM generate_series(1, 10000)');

@@ -98,8 +98,8 @@ describe('copying the data of the primary', () => {
     );
   });
 
-  it('a copy that pg_basebackup did not finish is removed', async () => {
-    // At this speed, the copy takes many seconds, so it cannot finish before it is killed.
+  it('if pg_basebackup is killed, the incomplete copy is removed', async () => {
+    // With --max-rate=1M, pg_basebackup needs many seconds. So it is still running when the test kills it.
     const isSlow = `exec ${join(BINARIES, 'pg_basebackup')} --max-rate=1M "$@"`;
     const kill = (): void => {
       for (const pid of childrenNamed('pg_basebackup')) process.kill(pid, 'SIGKILL');
@@ -113,7 +113,7 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  it('a data directory that cannot be renamed is overwritten only if it holds an unfinished copy', async () => {
+  it('if the data directory cannot be renamed, pgcm overwrites only an unfinished copy, never complete data', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
@@ -131,7 +131,7 @@ describe('copying the data of the primary', () => {
     }
   });
 
-  it('a new copy replaces tablespaces and a separate pg_wal without moving them to another disk', async () => {
+  it('after a new copy, tablespaces and a symlinked pg_wal are still on their own disks', async () => {
     const [table, wal] = [join(member.folder, 'fast disk'), join(member.folder, 'wal')];
     for (const folder of [table, wal]) mkdirSync(folder);
     await primary.ask(`CREATE TABLESPACE fast LOCATION '${table}'`);

@@ -37,9 +37,8 @@ export class Members {
   }
 
   /**
-   * Creates a folder with the PostgreSQL binaries for these tests. In this folder, `postgres` is a wrapper script that
-   * makes the kernel kill PostgreSQL when the test process exits. Without the wrapper, PostgreSQL would outlive the
-   * test.
+   * Creates a folder with the PostgreSQL binaries for these tests. In this folder, `postgres` is a wrapper script. With
+   * this wrapper, the kernel kills PostgreSQL when the test process exits. Otherwise PostgreSQL would outlive the test.
    */
   #makePrograms(): void {
     mkdirSync(this.#programs);
@@ -52,7 +51,7 @@ export class Members {
   }
 
   /**
-   * Adds a member that is not running.
+   * Adds a member, but does not start its PostgreSQL.
    * @param source the member whose data is copied. Without a source, the new member gets a freshly initialized data
    * directory.
    */
@@ -83,7 +82,7 @@ export class Members {
     await eventually(async () => (await member.ask('SHOW synchronous_standby_names')) === '');
   }
 
-  /** Starts PostgreSQL from another process, which then kills itself. @returns the pid of the killed process */
+  /** Runs a helper process that starts PostgreSQL and then kills itself. @returns the pid of the helper */
   startFromAnotherProcess({ options }: Member): number {
     const module = new URL('../../src/postgres/server/server.js', import.meta.url).href;
     const program = `

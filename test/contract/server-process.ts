@@ -34,8 +34,8 @@ export function serverIdentity(): Identity | undefined {
 }
 
 /**
- * Switches this test process from root to the OS user postgres, which pgcm also uses on a database host. Call this
- * before the first test. Each test file has its own process, so the other test files still run as root.
+ * Switches this test process from root to the OS user postgres. On a database host, pgcm also runs as postgres. Call
+ * this function before the first test. Each test file has its own process, so the other test files still run as root.
  */
 export function becomeServerUser(): void {
   const identity = serverIdentity();
@@ -43,7 +43,8 @@ export function becomeServerUser(): void {
   process.setgroups?.([identity.gid]);
   process.setgid?.(identity.gid);
   process.setuid?.(identity.uid);
-  // PostgreSQL's programs look for passwords and certificates in the home folder. They cannot read root's home folder.
+  // PostgreSQL's programs look for passwords and certificates in $HOME. That is still root's home folder, which the
+  // user postgres cannot read.
   process.env['HOME'] = tmpdir();
 }
 

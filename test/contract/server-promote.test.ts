@@ -128,7 +128,7 @@ describe('promoting the local PostgreSQL', () => {
     const command = `test -e ${one.member.folder}/slow && sleep 20; false`;
     const quoted = `'${command}'`;
     for (const timeline of [2, 3]) {
-      // At first, restore_command is in postgresql.conf. In the second round, it is in postgresql.auto.conf.
+      // The first iteration sets restore_command in postgresql.conf, and the second in postgresql.auto.conf.
       if (timeline === 2) one.member.configure(`restore_command = ${quoted}`);
       else await one.member.ask(`ALTER SYSTEM SET restore_command = ${quoted}`);
       await one.server.stop('immediate', never);
@@ -158,7 +158,7 @@ describe('promoting the local PostgreSQL', () => {
     }
   });
 
-  it('once it accepts commits, the new primary writes the checkpoint that pg_rewind needs', async () => {
+  it('the new primary writes the checkpoint that pg_rewind needs, once commits are no longer blocked', async () => {
     const timeline = 'SELECT timeline_id FROM pg_control_checkpoint()';
     await one.server.promote(3, never);
     await members.removeBarrier(one.member);

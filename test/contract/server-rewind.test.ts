@@ -101,7 +101,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     assert.equal(await unfinishedWork(old.options), 'rewind');
   });
 
-  it('a rewind succeeds if the WAL that the new primary has removed is still in an archive', async () => {
+  it('if the new primary has removed WAL, but the archive still has it, the rewind succeeds', async () => {
     const archive = await removeOldWal();
     old.configure(`restore_command = 'cp ${archive}/%f %p'`);
     await rewind(old.options, next.upstream, never);
@@ -118,8 +118,8 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 });
 
 /**
- * Whether pg_rewind has begun to change the data. Each member's postgresql.conf contains the path of its own folder.
- * That path disappears when pg_rewind overwrites the file with the new primary's copy.
+ * Whether pg_rewind has begun to change the data. Each member's postgresql.conf contains the path of that member's
+ * folder. The path disappears from the file when pg_rewind copies postgresql.conf from the new primary.
  */
 function isChanged({ options, folder }: Member): boolean {
   return !readFileSync(join(options.dataDirectory, 'postgresql.conf'), 'utf8').includes(folder);

@@ -48,7 +48,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
     // pgcm_barrier is the name of a standby that does not exist. So after a promotion, commits block until pgcm changes
-    // this setting.
+    // synchronous_standby_names.
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
     const system = await member.ask('SELECT system_identifier::text FROM pg_control_system()');
     assert.equal(before.systemIdentifier, system);
@@ -144,7 +144,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.doesNotMatch(readFileSync(`/proc/${pid}/environ`, 'utf8'), /NOTIFY_SOCKET/);
   });
 
-  it('a postmaster.pid with the PID of an unrelated process does not prevent the start', async () => {
+  it('PostgreSQL starts even if postmaster.pid contains the PID of an unrelated process', async () => {
     writeFileSync(join(member.options.dataDirectory, 'postmaster.pid'), `${process.pid}\n`);
     assert.equal((await server.look(never)).kind, 'stopped');
     await server.start(undefined, never);

@@ -49,7 +49,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
     return received;
   };
 
-  it('a standby that is connected twice counts twice, so a commit does not wait for the other standby', async () => {
+  it('with FIRST 2 (b, c), two connections from standby b are enough, so a commit does not wait for c', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 2 (b, c)');
@@ -78,7 +78,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
     assert.match(second.output, /replication slot "b" is active/);
   });
 
-  it('sync_priority is the position of a standby in the list, so it shows which list the walsender has loaded', async () => {
+  it('sync_priority is the position in synchronous_standby_names, so it shows which value a walsender has loaded', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 1 (b)');
@@ -109,8 +109,8 @@ async function setNames(client: Client, names: string): Promise<void> {
 }
 
 /**
- * Commits a row. Returns `acknowledged` if PostgreSQL acknowledges the commit, or `waits` if the commit still waits for
- * a standby after half a second. In that case, the function cancels the wait.
+ * Commits a row. Returns `acknowledged` if PostgreSQL acknowledges the commit. If the commit still waits for a standby
+ * after half a second, cancels the wait and returns `waits`.
  */
 async function commit(server: PostgresServer): Promise<'acknowledged' | 'waits'> {
   const [writer, watcher] = [await server.connect(), await server.connect()];

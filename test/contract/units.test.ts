@@ -14,7 +14,7 @@ after(() => rmSync(folder, { recursive: true }));
 async function verify(name: string, change: (unit: string) => string = (unit) => unit): Promise<string> {
   const unit = readFileSync(packageFile('systemd', name), 'utf8');
   const file = join(folder, name);
-  // systemd checks whether the program in ExecStart exists, but pgcm is not installed here.
+  // systemd checks whether the program in ExecStart exists. pgcm is not installed here, so use /bin/true instead.
   writeFileSync(file, change(unit).replace('/usr/bin/pgcm', '/bin/true'));
   const { stdout, stderr } = await promisify(execFile)('systemd-analyze', ['verify', '--man=no', file], {
     timeout: 60_000,

@@ -3,14 +3,16 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { abortError } from '../../src/util/deadline.js';
 
 /**
- * A fake PgBouncer that records the commands it receives. Like a real PgBouncer, it answers RELOAD with success even if
- * the config file is invalid. RELOAD also resets the values that SET has changed, and a restart ends a pause.
+ * A fake PgBouncer that records the commands it receives. It behaves like a real PgBouncer in these ways:
+ * - RELOAD reports success even if the config file is invalid.
+ * - RELOAD resets the settings that SET has changed.
+ * - A restart ends a pause.
  */
 export class FakeBouncer implements Bouncer {
   readonly name: string;
   /** All commands that this PgBouncer has accepted, in order. */
   readonly commands: string[] = [];
-  /** Whether a PAUSE without a database name has paused all databases. */
+  /** True after a plain PAUSE (without a database name), which pauses all databases. */
   #pausedAll = false;
   #pausedDatabases = new Set<string>();
   /** The rows of SHOW POOLS. */

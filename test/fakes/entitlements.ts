@@ -24,13 +24,16 @@ export type Fate =
 export class FakeEntitlements implements EntitlementStore {
   readonly written: Entitlement[] = [];
   readonly fates: Fate[] = [];
-  /** True after a successful adopt(). The real adopt() also deletes the published state of all members from etcd. */
+  /**
+   * True after a successful adopt(). The real adopt() deletes the topology (the published state of all members) from
+   * etcd. This fake only sets this flag.
+   */
   topologyRemoved = false;
   /** If this is set, reads fail with this error. */
   failure: Error | undefined;
   /** Called before each write. */
   onWrite: (record: Entitlement) => void = () => undefined;
-  /** Applies the write that `doubt-late` has held back. Returns whether the write succeeded. */
+  /** Applies the delayed write (see the Fate 'doubt-late'). Returns whether the write succeeded. */
   late: (() => boolean) | undefined;
   readonly #followers = new Followers<EntitlementReading>();
   #reading: EntitlementReading = { kind: 'missing', revision: 0n };

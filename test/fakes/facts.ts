@@ -18,7 +18,7 @@ export async function healthyFacts(
   return { facts: context.facts, options: context.options };
 }
 
-/** Returns a copy of `facts` with `change` applied to one node's response to the API call `inspect`. */
+/** Returns a copy of `facts`. In the copy, `change` has modified the `inspect` response of the node `name`. */
 export function withInspection(
   facts: Facts,
   name: string,

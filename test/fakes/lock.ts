@@ -8,8 +8,8 @@ interface Holding extends FoundLock {
 }
 
 /**
- * A fake of the etcd lock that allows only one switchover at a time. This class can acquire the lock, show its holder,
- * and check whether a request comes from the holder.
+ * A fake of the failover lock in etcd. That lock allows only one switchover at a time. This class can acquire the lock,
+ * show its holder, and check whether a request comes from the holder.
  */
 export class FakeLock implements FailoverLock, LockView, MandateCheck {
   /** If this is set, all calls that would need etcd fail with this error. */
@@ -38,7 +38,7 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
   }
 
   /**
-   * Gives the lock to `holder`, even if it is already taken.
+   * Gives the lock to `holder`, even if somebody else holds the lock.
    * @param holder pass undefined to simulate pgsql-cluster-manager (pgcm's predecessor), which records no holder
    * @param alive false if the process of the holder has died
    */

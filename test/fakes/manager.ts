@@ -13,7 +13,7 @@ import { ClusterPoller } from '../../src/cluster/pacemaker/cluster-poller.js';
 import { monotonic } from '../../src/util/clock.js';
 import { WakeUp } from '../../src/util/wake-up.js';
 
-/** A healthy cluster of pg01 (primary), pg02 (sync), pg03 (potential). */
+/** A healthy cluster: pg01 is the primary, pg02 is the synchronous standby, and pg03 has sync_state `potential`. */
 export function healthyTopology(): Topology {
   return {
     quorum: true,
@@ -139,7 +139,7 @@ export class FakeManager implements ClusterManager {
 
 /** A fake cluster manager that must be polled, like Pacemaker. */
 export class PolledManager extends FakeManager {
-  /** The time between two polls while nothing happens. Set this before `follow` or `hint` is called. */
+  /** The time between two polls while the cluster is idle, in ms. Set this before `follow` or `hint` is called. */
   pollInterval = 20;
   #poller: ClusterPoller | undefined;
 

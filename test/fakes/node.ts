@@ -110,7 +110,7 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ system: '7300000000000000000', timeline: 4, counter: 17 });
   }
 
-  /** How long each probe was asked to wait for a promotion. */
+  /** The `wait` argument of each probe() call: the maximum time to wait for a promotion. */
   readonly waits: number[] = [];
 
   probe(wait: number): Promise<Probe> {

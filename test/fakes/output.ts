@@ -2,8 +2,8 @@ import type { AppliedOutput, Output } from '../../src/domain/output.js';
 import type { RouteView } from '../../src/domain/route-view.js';
 
 /**
- * A fake output. An output is a config file for a program such as HAProxy, which the proxy writes from a template. The
- * array `applied` records the values of each write: the address of the primary, and the names of the standbys.
+ * A fake output. An output is a config file that the proxy writes from a template, for example for HAProxy. The array
+ * `applied` records the values of each write: the address of the primary, and the names of the standbys.
  */
 export class FakeOutput implements Output {
   readonly name = 'fake';

@@ -9,9 +9,9 @@ export interface FakeMember {
   host: string;
   state: string;
   timeline: number;
-  /** The LSN, in bytes. A primary reports it as its write LSN, and a standby as its receive and replay LSN. */
+  /** The LSN, in bytes. A primary reports it as its write LSN. A standby reports it as its receive and replay LSN. */
   position: number;
-  /** Whether this member receives requests, but does not answer them. */
+  /** If true, this member receives requests, but never answers. */
   isSilent: boolean;
   tags: Record<string, unknown>;
   pendingRestart: boolean;
@@ -42,8 +42,10 @@ export class FakePatroni {
   sync: readonly string[] = [];
   isConnected = true;
   /**
-   * Tests set this function to override the answer to a request. If it returns undefined, the fake gives its usual
-   * answer. With 'never', it does not answer. With 'half', it disconnects in the middle of the body.
+   * Tests set this function to override the answer to a request. These return values are special:
+   * - undefined: the fake gives its usual answer.
+   * - 'never': the fake does not answer.
+   * - 'half': the fake disconnects in the middle of the response body.
    */
   answer: (
     member: string,
@@ -58,8 +60,8 @@ export class FakePatroni {
   /** The delay for all requests except GET, in ms. */
   delay = 0;
   /**
-   * Called when a scheduled switchover is due. The field `scheduled` is cleared afterwards. By default, the candidate
-   * is promoted at once.
+   * Called when a scheduled switchover is due. The default function promotes the candidate at once. After the call, the
+   * fake clears the field `scheduled`.
    */
   onSwitchover: (candidate: string) => void | Promise<void> = (candidate) => this.promote(candidate);
   readonly #servers: Server[] = [];

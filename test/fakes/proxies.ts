@@ -48,7 +48,7 @@ export class FakeProxyRegistry implements ProxyRegistry {
     if (this.#states.delete(id)) this.#followers.tell(this.#listing);
   }
 
-  /** The object with which a proxy registers itself. */
+  /** Returns the object that a proxy uses to register itself. */
   registration(id: string): Registration<ProxyState> {
     let latest: ProxyState | undefined;
     let running = false;

@@ -14,7 +14,8 @@ import { run } from './switchover-run.js';
 import { FakeTopologies } from './topologies.js';
 
 /**
- * Simulates a `pgcm supervise` that talks to Patroni remotely, from an application host. It runs in the test process.
+ * Simulates a `pgcm supervise` that talks to Patroni remotely, from an application host. The simulation runs in the
+ * test process.
  */
 export interface FakeSupervise {
   readonly daemon: RemoteDaemon;
@@ -97,7 +98,10 @@ export class RemoteSite {
   }
 }
 
-/** The API of `pgcm supervise`, without a network. The signal `dead` fires when the daemon stops. */
+/**
+ * Returns an API client that calls `node` directly, without a network. The signal `dead` fires when the simulated `pgcm
+ * supervise` stops. After that, all calls fail.
+ */
 function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal): NodeApi {
   const call = async <M extends Exclude<keyof NodeService, 'on'>>(
     method: M,

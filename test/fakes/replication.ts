@@ -22,17 +22,22 @@ interface FakeStandby {
 }
 
 /**
- * A fake primary with its walsenders, for tests of the code that chooses synchronous standbys. The `did` array records
- * the actions of that code in order. A change of synchronous_standby_names normally takes effect at once. To delay it
- * for a walsender, add the standby to `slow`. To delay it for backends, set `checkpointerIsBusy`: in PostgreSQL, the
- * checkpointer tells the backends whether commits must wait.
+ * A fake primary with its walsenders. It is used to test the code that chooses synchronous standbys. The `did` array
+ * records the actions of that code in order.
+ *
+ * A change of synchronous_standby_names normally takes effect at once. A test can delay the change in two ways:
+ * - For one walsender: add the name of its standby to `slow`.
+ * - For the backends: set `checkpointerIsBusy`. In PostgreSQL, the checkpointer tells the backends whether commits must
+ *   wait.
  */
 export class FakePrimary implements ReplicationControl {
   readonly did: string[];
   identity: PrimaryIdentity = { inRecovery: false, system: '7', timeline: 1 };
   names = '';
   flushed = 0x1000n;
-  /** Whether backends know that synchronous_standby_names is set, so that commits wait for standbys. */
+  /**
+   * Whether the backends have noticed that synchronous_standby_names is set. Only then do commits wait for standbys.
+   */
   waits = false;
   checkpointerIsBusy = false;
   readonly slow = new Set<string>();
@@ -43,7 +48,7 @@ export class FakePrimary implements ReplicationControl {
   orphaned = false;
   readonly ended: number[] = [];
   readonly cancelled: number[] = [];
-  /** The session that holds the advisory lock that pgcm takes before it changes synchronous_standby_names. */
+  /** The session that holds pgcm's advisory lock. pgcm takes this lock before it changes synchronous_standby_names. */
   holder: FakeSession | undefined;
   /** Called before each change of synchronous_standby_names. */
   onNames: (names: string) => void = () => undefined;
@@ -56,7 +61,7 @@ export class FakePrimary implements ReplicationControl {
   }
 
   keepReady(): void {
-    // A fake connects immediately.
+    // The fake connects immediately, so it does not need to prepare a connection.
   }
 
   comes(name: string, parts: Partial<FakeStandby> = {}): void {

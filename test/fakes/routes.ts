@@ -64,7 +64,7 @@ export class FakeRoutes implements RouteStore {
     this.tell({ kind: 'missing', revision: 0n });
   }
 
-  /** Sends this value to all callers of follow(), even if it is older than the previous value. */
+  /** Sends `reading` to all callers of follow(), even if its revision is older than the previous one. */
   tell(reading: RouteReading): void {
     this.reading = reading;
     for (const follower of this.#followers) follower(reading);

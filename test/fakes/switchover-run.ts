@@ -22,8 +22,8 @@ export function leftovers(cluster: FakeCluster): unknown {
 export const nothing = { paused: [], constraint: false, locked: false };
 
 /**
- * Returns the kinds of actions that the switchover took, in order. For example, `pause pg01` and `pause pg02` in a row
- * become one `pause`. The read-only calls `probe` and `inspect` are left out.
+ * Returns the kinds of actions that the switchover took, in order. Consecutive actions of the same kind are merged:
+ * `pause pg01` and `pause pg02` become one `pause`. The read-only calls `probe` and `inspect` are left out.
  */
 export function order(cluster: FakeCluster): readonly string[] {
   const kinds = cluster.deeds

@@ -60,8 +60,8 @@ export class FakeCluster {
   found: FoundLock | undefined;
   readonly lockLost = new AbortController();
   /**
-   * Functions that are called before an action takes effect, for example to make it fail or hang. The key is a prefix:
-   * `pause` matches the action `pause pg01`.
+   * Hooks that run before an action takes effect. A hook can make the action fail or hang. The map key is a prefix of
+   * the action: `pause` matches `pause pg01`.
    */
   readonly faults = new Map<string, (signal: AbortSignal) => Promise<void>>();
   /** Proxies that ignore pause requests and new addresses of the primary. */
@@ -188,8 +188,8 @@ export class FakeCluster {
   }
 
   /**
-   * Returns one API per host name in `speakers`. Each simulates a `pgcm supervise` that runs outside the database hosts
-   * and answers on behalf of all members, which is possible with Patroni.
+   * Returns one API per host name in `speakers`. Each API simulates a `pgcm supervise` that runs outside the database
+   * hosts and answers on behalf of all members. This setup is possible with Patroni.
    */
   speakers(...speakers: readonly string[]): readonly NodeApi[] {
     return speakers.map((speaker) => {
@@ -366,7 +366,7 @@ export class FakeCluster {
   }
 }
 
-/** A fault that makes a call hang until the signal of the call is aborted. */
+/** A hook for `FakeCluster.faults`. It makes a call hang until `signal` is aborted. */
 export function hang(signal: AbortSignal): Promise<void> {
   return new Promise((_, reject) => {
     if (signal.aborted) reject(signal.reason as Error);

@@ -14,8 +14,8 @@ export function viewAt(
 }
 
 /**
- * Provides the variables for the proxy's config templates. Tests can change both fields. `fallback` says where
- * read-only clients are sent while no standby is healthy.
+ * Provides the variables for the proxy's config templates. Tests can change `topology` and `fallback`. `fallback` says
+ * where read-only clients are sent while no standby is healthy.
  */
 export class FakeViews {
   topology: PublishedTopology | undefined;

@@ -34,8 +34,8 @@ export const afterwards: readonly Check[] = [
 
 async function lockIsFree(state: CaseState): Promise<void> {
   const { arena, faultCase } = state;
-  // If `pgcm failover` was killed or frozen, its lock has to expire, so the time limit counts from the fault. Otherwise
-  // the command releases the lock itself, and the time limit counts from now.
+  // A killed or frozen `pgcm failover` cannot release its lock, so the lock has to expire. In that case, the time limit
+  // starts at the fault. Otherwise `pgcm failover` releases the lock itself, and the time limit starts now.
   const since = faultCase.victim === 'command' ? state.faultAt : machineClock();
   await eventually(async () => (await trying(() => arena.cluster.locks()))?.length === 0, {
     limit: Math.max(1_000, leaseLimit - (machineClock() - since)),

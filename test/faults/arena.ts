@@ -6,9 +6,9 @@ import { eventually } from '../support/eventually.js';
 import { doublePrimaries, type Sample, type SamplerConfig, type SamplerRecord } from './samples.js';
 
 const intervalMs = 200;
-/** The maximum lifetime of a sampler (see Arena). It makes the samplers exit even if the test was killed. */
+/** The maximum lifetime of a sampler (see Arena). With this limit, the samplers exit even if the test was killed. */
 const longestSeconds = 4 * 3_600;
-/** primariesNow() ignores answers of PostgreSQL that are older than this. */
+/** The maximum age of a sample (one answer from PostgreSQL) in primariesNow(). Older samples are ignored. */
 const freshMs = 1_500;
 
 export interface Roles {
@@ -78,7 +78,10 @@ export class Arena {
     });
   }
 
-  /** @returns an error message for each pair of simultaneous primaries, and one more if a node has no samples */
+  /**
+   * Returns an error message for each pair of nodes that were primaries at the same time. If any node has no samples,
+   * adds one more message.
+   */
   violations(since: number): readonly string[] {
     const samples = this.#samples(since);
     const idle = [...samples].filter(([, list]) => list.length === 0).map(([node]) => node);

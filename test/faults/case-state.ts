@@ -46,8 +46,8 @@ export async function runChecks(
 }
 
 /**
- * Measures each PgBouncer's longest gap between answers to clients, and returns the maximum. A PgBouncer that the test
- * froze is measured only from the moment it was resumed.
+ * Returns the longest time in which the clients of any one PgBouncer got no answer. If the test froze a PgBouncer, the
+ * measurement for that PgBouncer starts at the end of the freeze.
  */
 export function longestSilence({ load, faultCase, backAt }: CaseState): number {
   const silences = load.targets.map(({ name }) => {

@@ -41,9 +41,10 @@ export interface FaultCase {
 }
 
 /**
- * The test sends the signal at the most dangerous moment of each step. In `lock`, `pgcm failover` already holds the
- * lock. In `pause`, all proxies have confirmed the pause. In `migrate`, the cluster manager has already accepted the
- * request to move the primary.
+ * The test sends the signal at the most dangerous moment of each step. For example:
+ * - Step `lock`: after `pgcm failover` has taken the lock.
+ * - Step `pause`: after all proxies have confirmed the pause.
+ * - Step `migrate`: after the cluster manager has accepted the request to move the primary.
  */
 export const holdPointOf: Readonly<Record<StepName, HoldPoint>> = {
   check: 'begin',
@@ -66,8 +67,8 @@ export const allCases: readonly FaultCase[] = victims.flatMap((victim) =>
 );
 
 /**
- * The acceptance tests run only the cases in this list. Every victim is both killed and frozen, and every step occurs
- * at least once.
+ * The acceptance tests run only the cases in this list. Every victim has a SIGKILL case and a SIGSTOP case. Every step
+ * occurs at least once.
  */
 export const subset: readonly FaultCase[] = [
   faultCase('command', 'SIGKILL', 'migrate'),

@@ -34,7 +34,7 @@ export async function evidenceOf(
     .failures()
     .map(
       ({ client, during, message, done }) =>
-        `at ${Math.round(done)} ms of machineClock(), a client of the PgBouncer on ${load.targetOf(client)}, in the state '${during}': ${message}`,
+        `at ${Math.round(done)} ms (machineClock), a client of the PgBouncer on ${load.targetOf(client)} got an error in the state '${during}': ${message}`,
     );
   parts.push(
     `== clients saw ${failures.length} errors; at most 40 are listed here\n${failures.slice(0, 40).join('\n')}`,
@@ -45,7 +45,7 @@ export async function evidenceOf(
   }
   const hasPacemaker = cluster.playground.agent !== undefined;
   const command = hasPacemaker ? ['crm_mon', '-1', '-A', '-f'] : ['pgcm', 'status'];
-  // If this command fails, the other evidence must not be lost.
+  // If this command fails, add its error to the report instead of throwing. Otherwise the logs above would be lost.
   const state = await cluster.run('pg01', ...command).then(({ stdout }) => stdout, messageOf);
   parts.push(`== ${command.join(' ')}\n${state}`);
   return `${parts.join('\n\n')}\n`;

@@ -7,9 +7,12 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  * `holdPointOf` in cases.ts defines at which moment of a step the signal is sent. The tests also verify that the exit
  * status matches the real state of the cluster.
  *
- *     0  done                                        4  rolled back: the primary was not moved, no client saw an error
- *     3  refused by the checks, nothing has changed  5  failed after the primary had started to move
- *     6  done, but a clean-up is still needed        killed  no exit status and no report
+ *   0       done
+ *   3       refused by the checks, nothing has changed
+ *   4       rolled back: the primary was not moved, no client saw an error
+ *   5       failed after the primary had started to move
+ *   6       done, but a clean-up is still needed
+ *   killed  no exit status and no report
  *
  * What happens when each process is killed (SIGKILL) or frozen (SIGSTOP):
  *
@@ -20,15 +23,17 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *                    already complete, so status 0 is allowed.
  *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
  *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
- *                    `check` refuses the switchover if a node does not answer. `checkpoint` and `rejoin` need this
- *                    daemon on the old primary. The daemon on the target verifies that PostgreSQL accepts writes.
- *   proxy-app        If killed, it is back after 2 s and handles the pause request. If frozen, it confirms nothing
- *                    until its watchdog restarts it. By then, pause-timeout or resume-timeout has expired.
- *   bouncer-app      If killed, PgBouncer comes back unpaused, and its proxy pauses it again. If frozen, it answers
- *                    neither PAUSE nor RESUME.
- *   etcd-*           An election takes up to 4 s, longer than etcd-timeout (3 s). During an election, reads and writes
- *                    may fail, and the command cannot verify that it still has the lock. The lock does not expire,
- *                    because its lease lasts 10 s.
+ *                    `check` refuses the switchover if a node does not answer. The steps `checkpoint` and `rejoin`
+ *                    need the old primary's daemon. The target's daemon verifies that PostgreSQL accepts writes.
+ *   proxy-app        This is `pgcm proxy` on the application host. If killed, it is back after 2 s and handles the
+ *                    pause request. If frozen, it cannot confirm a pause or a resume until its watchdog restarts it.
+ *                    By then, pause-timeout or resume-timeout has expired.
+ *   bouncer-app      This is PgBouncer on the application host. If killed, it comes back unpaused, and `pgcm proxy`
+ *                    pauses it again. If frozen, it answers neither PAUSE nor RESUME.
+ *   etcd-*           This is the etcd leader, or the etcd member that `pgcm failover` uses. Electing a new leader takes
+ *                    up to 4 s, longer than etcd-timeout (3 s). During an election, reads and writes may fail, and
+ *                    `pgcm failover` cannot verify that it still has the lock. The lock survives the election, because
+ *                    its lease lasts 10 s.
  */
 export type ExpectedStatus = number | 'killed';
 
@@ -76,7 +81,8 @@ export interface Expectation {
 
 /**
  * @param pgcmRunsPostgres true for a native cluster. Normally, the step `release` resumes the clients, but in a native
- * cluster they can resume earlier. So status 0 is allowed even if a daemon freezes during `release`.
+ * cluster they can resume before that step. So a native cluster may give status 0 even if a daemon freezes during
+ * `release`.
  */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);
@@ -97,7 +103,6 @@ export function primaryAfter(status: ExpectedStatus, step: StepName): 'old' | 't
   if (status === 3 || status === 4) return 'old';
   if (status !== 'killed') return 'either';
   const moved = stepNames.indexOf(step) >= stepNames.indexOf('migrate');
-  // Once the cluster manager has accepted the request to move the primary, it goes ahead even if `pgcm failover` is
-  // killed.
+  // Once the cluster manager has accepted the request, the primary moves even if `pgcm failover` is killed.
   return moved ? 'target' : 'old';
 }

@@ -25,8 +25,8 @@ export interface Hold {
 const lookEveryMs = 20;
 
 /**
- * Returns a copy of `steps` in which the step `hold.step` waits at `hold.point`. Names, undo actions and deadlines stay
- * the same.
+ * Returns a copy of `steps` in which the step `hold.step` waits at `hold.point`. Every step keeps its name, undo action
+ * and deadline.
  */
 export function heldSteps(
   steps: readonly Step<SwitchoverContext>[],

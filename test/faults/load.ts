@@ -82,7 +82,7 @@ export class Load {
     }
   }
 
-  /** The longest period without a successful insert through the PgBouncer `target`, starting at the time `from`. */
+  /** The longest period between `from` and now in which no insert succeeded through the PgBouncer `target`. */
   longestSilence(target: string, from: number): number {
     const times = this.acks(target).map(({ done }) => done);
     const marks = [from, ...times.filter((at) => at > from), machineClock()];

@@ -1,6 +1,6 @@
 /**
- * `npm run test:faults`: runs many switchovers. In each, it kills or freezes one process at one step, and checks what
- * happens.
+ * `npm run test:faults`: runs many switchovers. In each switchover, the test kills or freezes one process at one step,
+ * and checks what happens.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -10,15 +10,16 @@ import { Load } from './load.js';
 import { eventually } from '../support/eventually.js';
 import { targetOf } from './victims.js';
 
-/** How long the test keeps a process frozen: longer than the 10 s lease on the etcd lock of `pgcm failover`. */
+/**
+ * How long the test keeps a process frozen. This is long enough for the etcd lock of a frozen `pgcm failover` to expire
+ * (the lease lasts 10 s).
+ */
 const frozenMs = 12_000;
 
 export interface CaseResult {
   readonly name: string;
   readonly status: ExpectedStatus | undefined;
-  /**
-   * The longest time that a PgBouncer answered none of its clients, in milliseconds.
-   */
+  /** The longest period in which a PgBouncer answered none of its clients, in milliseconds. */
   readonly longestSilence: number;
   readonly ms: number;
   /** One sentence for each failed check. Empty if the case passed. */

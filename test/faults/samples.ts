@@ -7,9 +7,9 @@ export interface SamplerConfig {
   readonly intervalMs: number;
   /**
    * If false, a node counts as a primary when its PostgreSQL is not in recovery. If true, the node must also
-   * acknowledge a commit. Use true if pgcm runs PostgreSQL, because pgcm can promote a standby while the old primary is
-   * still running. That old primary is not in recovery, but it must not count, because it can no longer acknowledge
-   * commits.
+   * acknowledge a commit. Use true for a native cluster, where pgcm can promote a standby while the old primary is
+   * still running. That old primary is not in recovery. But it can no longer acknowledge commits, so it must not count
+   * as a primary.
    */
   readonly mustCommit: boolean;
   /** The sampler exits by itself after this time, even if the test was killed. */
@@ -37,7 +37,8 @@ export interface PrimaryPeriod {
 
 /**
  * Joins consecutive samples of the same timeline into one period. A sample shows the state at some moment between the
- * query and its answer. To be safe, the period therefore starts with the first answer and ends with the last query.
+ * query and its answer. A period must cover only time in which the node was certainly a primary. So it starts when the
+ * first answer arrives, and ends when the last query is sent.
  */
 export function primaryPeriods(node: string, samples: readonly Sample[]): readonly PrimaryPeriod[] {
   const periods: PrimaryPeriod[] = [];

@@ -4,8 +4,8 @@ import type { Arena } from './arena.js';
 import { Load } from './load.js';
 
 /**
- * The longest that clients may have to wait, even after a failed switchover. It allows for the pause to expire
- * (`pause-expiry`, 25 s) and for a proxy to restart.
+ * The longest that clients may have to wait, even after a failed switchover. This limit leaves time for the pause to
+ * expire (`pause-expiry`, 25 s), and for a proxy to restart.
  */
 export const expiryLimit = 40_000;
 

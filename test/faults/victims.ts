@@ -7,7 +7,7 @@ import type { FaultSignal, Victim } from './cases.js';
 /** A process that is about to be killed or frozen. */
 export interface Target {
   strike(signal: FaultSignal): Promise<void>;
-  /** Resumes the frozen process. Does nothing if it was killed in the meantime, for example by a watchdog. */
+  /** Resumes the frozen process. Does nothing if the process was killed in the meantime, for example by a watchdog. */
   thaw(): Promise<void>;
 }
 

@@ -55,8 +55,8 @@ export function start({ rules }: World, state: State, id: MemberId): readonly Mo
 }
 
 /**
- * The agent checks that the record lists this member as promotable (rule 8). Then it reserves the next timeline number
- * for this promotion, by writing a claim into the record.
+ * Starts a promotion. The agent checks that the record lists this member as promotable (rule 8). Then the agent
+ * "claims" the next timeline: it reserves that number by writing it into the record.
  */
 export function claim(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules, bounds } = world;
@@ -224,8 +224,8 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 }
 
 /**
- * Prepares a diverged member for pg_rewind by removing it from the list of promotable members (rule 15). The source for
- * pg_rewind must be a primary whose promotion is confirmed in etcd (rule `9-rewind`).
+ * Removes a diverged member from the list of promotable members, before pg_rewind runs on that member (rule 15). The
+ * source for pg_rewind must be a primary whose promotion is confirmed in etcd (rule `9-rewind`).
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;

@@ -17,9 +17,7 @@ import { noFaults } from './world.js';
 export interface Arena {
   readonly about: string;
   readonly bounds: Bounds;
-  /**
-   * Each item defines one initial state of the search: the set of members that may be promoted at the start.
-   */
+  /** The search has one initial state per item. Each item is the set of members that may be promoted in that state. */
   readonly entitled: readonly Names[];
   /**
    * If this is true, the search starts after a failover, and does not use `entitled`. In that initial state, the
@@ -214,8 +212,8 @@ export interface Run {
 }
 
 /**
- * Explores a scenario, with the safety rules listed in `without` disabled. In a native cluster, `pgcm supervise`
- * chooses its next action from the decision table `table`.
+ * Explores a scenario. `without` lists the safety rules to disable. In a native cluster, `pgcm supervise` chooses its
+ * next action from the decision table `table`.
  */
 export function runArena(
   arena: Arena,

@@ -17,9 +17,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * Returns the faults that can happen next in this state of the model. There is no fault for a process that is frozen or
- * cut off from etcd. Such a process just does nothing for a while, and the model checker covers this by trying every
- * interleaving of the steps.
+ * Returns the faults that can happen next in this state of the model. A process that is frozen or cut off from etcd
+ * needs no special fault, because it just does nothing for a while. The model checker covers such delays by trying the
+ * steps in every order.
  */
 export function environmentSteps(world: World, state: State): readonly ModelStep[] {
   return [
@@ -38,9 +38,7 @@ function restoreSteps(state: State): readonly ModelStep[] {
       ? [possible('etcd: a backup is made', { ...state, backup: { record, newer: 0 } })]
       : [];
   }
-  return [
-    possible(`etcd: is restored from the backup: ${recordText(backup.record)}`, restored(state, backup)),
-  ];
+  return [possible(`etcd: the backup is restored: ${recordText(backup.record)}`, restored(state, backup))];
 }
 
 function memberFaults({ bounds }: World, state: State, id: MemberId): readonly ModelStep[] {
@@ -71,8 +69,8 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 
 /**
  * Returns the standbys that stream from this primary and may be promoted. The model checks that they are still
- * promotable after the primary has crashed. Standbys that are already being removed from the entitlement record are
- * left out.
+ * promotable after the primary has crashed. The result omits a standby if its removal from the entitlement record has
+ * already begun.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

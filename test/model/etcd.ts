@@ -6,15 +6,15 @@ import type { Backup, EntitlementRecord, Member, MemberId, State } from './state
 /**
  * Simulates the entitlement record: the etcd key that says who is the primary and who may be promoted. Every write is a
  * compare-and-set, which succeeds only if the record has not changed since the writer read it. Real etcd compares
- * revisions. The model instead gives each process a flag `fresh`, which means that its copy of the record is up to
- * date.
+ * revisions. The model instead gives each process a flag `fresh`, which is true while the process has an up-to-date
+ * copy of the record.
  *
  * A write that got no answer may still take effect later, unless another write succeeds first.
  */
 
 /**
  * Returns the state after a successful write. Any other writes still in flight can no longer succeed. `by` is the
- * member that wrote the record, or undefined if that member never got etcd's answer.
+ * member that wrote the record. `by` is undefined if the writer never got etcd's answer.
  */
 export function written(state: State, record: EntitlementRecord, by?: MemberId): State {
   const { backup } = state;
@@ -44,9 +44,9 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * Whether member `id` learns that another member has seen a newer record than the one in etcd. If so, etcd was restored
- * from a backup, and member `id` must not change the record. Members ask each other only in a native cluster. They
- * answer even if their PostgreSQL is down.
+ * In a native cluster, a member asks the other members before it changes the record. They answer even if their
+ * PostgreSQL is down. Returns true if one of them has seen a newer record than the one in etcd. In that case, etcd was
+ * restored from a backup, and member `id` must not change the record.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

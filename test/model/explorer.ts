@@ -27,15 +27,15 @@ export interface Safety<S> {
 }
 
 /**
- * Describes a liveness check: if `shouldRecover` is true for a state, reliable steps must lead from it to a state for
- * which `goal` is true.
+ * Describes a liveness check. The check looks at every state for which `shouldRecover` is true. From each of these
+ * states, reliable steps alone must be able to reach a `goal` state.
  */
 export interface Liveness<S> {
   readonly shouldRecover: (state: S) => boolean;
   readonly goal: (state: S) => boolean;
   /**
-   * Like Model.steps, but with the bounds of the model relaxed, for example to allow more PostgreSQL timelines. The
-   * search uses these steps before it reports a state as stuck, to rule out that only the bounds prevent recovery.
+   * Like Model.steps, but with the bounds of the model relaxed, for example to allow more PostgreSQL timelines. A state
+   * may look stuck merely because of the bounds. So the search tries these steps before it reports a state as stuck.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }
@@ -92,7 +92,7 @@ function stuck<S extends object>(
 }
 
 class Search<S extends object> {
-  /** All states by number. To save memory, this list is filled only for the liveness check. */
+  /** All states, indexed by state number. To save memory, this list stays empty if there is no liveness check. */
   readonly all: S[] = [];
   /** Reliable steps, as pairs of state numbers: from, to, from, to... */
   readonly reliable = new IntList();

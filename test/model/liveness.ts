@@ -5,10 +5,11 @@ import type { IntList } from './int-list.js';
 const maxRecoveryStates = 200_000;
 
 /**
- * Finds the first state from which the cluster should recover, but cannot. This takes two searches. The first goes
- * backwards from all working states, along the events that are guaranteed to happen. Every state that it reaches can
- * recover. The other states might be stuck merely because the model has limits, such as a maximum number of timelines.
- * So the second search goes forwards from each of these states, with higher limits.
+ * Finds the first state from which the cluster should recover, but cannot. This takes two searches. The first search
+ * goes backwards from all working states (the states that satisfy `liveness.goal`). It follows only events that are
+ * guaranteed to happen. So the cluster can recover from every state that this search reaches. The other states might be
+ * stuck merely because the model has limits, such as a maximum number of timelines. So the second search goes forwards
+ * from each of these states, with higher limits.
  */
 export function findStuck<S>(
   all: readonly S[],
@@ -47,7 +48,9 @@ function reachesGoal<S>(all: readonly S[], reliable: IntList, goal: (state: S) =
   return live;
 }
 
-/** Indexes the predecessors of each state. Those of state `n` are `sources.slice(first[n], first[n + 1])`. */
+/**
+ * Indexes the predecessors of each state. The predecessors of state `n` are `sources.slice(first[n], first[n + 1])`.
+ */
 function sourcesByTarget(count: number, pairs: IntList) {
   const first = new Int32Array(count + 1);
   for (let at = 1; at < pairs.length; at += 2) bump(first, pairs.at(at) + 1);
@@ -58,7 +61,7 @@ function sourcesByTarget(count: number, pairs: IntList) {
   return { first, sources };
 }
 
-/** @returns the value before the change */
+/** Adds `by` to `counts[index]`, and returns the old value. */
 function bump(counts: Int32Array, index: number, by = 1): number {
   const before = counts[index] ?? 0;
   counts[index] = before + by;

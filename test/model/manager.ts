@@ -41,8 +41,8 @@ export function managerSteps(world: World, state: State, id: MemberId): readonly
 }
 
 /**
- * Returns the possible next steps of an idle manager. In each, the manager checks PostgreSQL, takes an advisory lock,
- * reads the record and starts a change.
+ * Returns the possible next steps of an idle manager. In each step, the manager checks PostgreSQL, takes an advisory
+ * lock, reads the record and starts a change.
  */
 function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;
@@ -102,8 +102,8 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * Returns the manager of a frozen supervise process if it can still have an effect, and undefined otherwise. It has
- * lost its PostgreSQL session, so it matters only if it is about to write the entitlement record to etcd.
+ * `manager` belongs to a frozen supervise process, and has lost its PostgreSQL session. So it can only have an effect
+ * if it is about to write the entitlement record to etcd. Returns `manager` in that case, and otherwise undefined.
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

@@ -7,9 +7,9 @@ import { sizeOf, storyLines } from './story.js';
 
 /**
  * `pgcm supervise` chooses its next action from a decision table. These tests remove one row at a time and run the
- * model checker (docs/model.md). An `Absence` is the expected result of removing a row. An object names the scenario to
- * run (`arena`) and the problem that the checker must find (`leads`). A string explains why the model cannot detect
- * that the row is missing.
+ * model checker (docs/model.md). An `Absence` is the expected result of removing a row. If it is an object, it names
+ * the scenario to run (`arena`) and the problem that the checker must find (`leads`). If it is a string, it explains
+ * why the model cannot detect that the row is missing.
  */
 type Absence = { readonly arena: ArenaName; readonly leads: RegExp | 'stuck' } | string;
 

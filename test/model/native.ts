@@ -57,7 +57,7 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
     case 'promote':
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
     // The model does not need to simulate the three actions below. A simulated standby connects by itself to a primary
-    // that accepts writes, and a member without data then receives all data.
+    // that accepts writes. A member without data connects in the same way, and receives all data by streaming.
     case 'follow':
     case 'copy':
     case 'wait':
@@ -75,14 +75,15 @@ interface Possible {
 }
 
 /**
- * The views that the member can have of this state. The true views come first. In a wrong view, the member believes
- * that a working primary is lost. A view with a switchover request also counts as wrong, because recovery must not
- * depend on such a request.
+ * The views that the member can have of this state. The true views come first. There are two kinds of wrong view. In
+ * the first, the member believes that a working primary is lost. In the second, the member sees a switchover request.
+ * This counts as wrong, because the cluster must be able to recover without a switchover.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;
   const known = trueView(state, id);
-  // A member announces (claims) its promotion in etcd. If it never finishes, the others eventually ignore the claim.
+  // A member announces (claims) its promotion in etcd. If the promotion never finishes, the other members eventually
+  // ignore the claim.
   const late = known.isClaimed ? [{ ...known, isClaimed: false }] : [];
   const right = [known, ...late];
   const wrong = right.flatMap((view): readonly View[] => [

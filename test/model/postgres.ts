@@ -71,8 +71,8 @@ function follow(state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * Acknowledges the commits that no longer have to wait for a standby. Each walsender decides this from its own copy of
- * synchronous_standby_names.
+ * Acknowledges the commits that no longer have to wait for a standby. Each walsender uses its own copy of
+ * synchronous_standby_names to decide which commits to release.
  */
 function release({ rules }: World, state: State, id: MemberId): readonly ModelStep[] {
   const { postgres } = memberOf(state, id);
@@ -96,7 +96,10 @@ export function walsendersOf({ senders, oldSenders }: Postgres): readonly Walsen
   return walsenders;
 }
 
-/** Simulates the exit of a walsender whose standby has disconnected. A walsender does not notice this at once. */
+/**
+ * Simulates the exit of a walsender whose standby has disconnected. The walsender does not notice the disconnect at
+ * once, so its exit is a separate step.
+ */
 function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly ModelStep[] {
   const { senders, oldSenders } = memberOf(state, id).postgres;
   if (oldSenders[standby] !== undefined) {
@@ -111,8 +114,8 @@ function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly Mod
 }
 
 /**
- * Connects the standby `id` to `primary`, if possible. A standby uses the first member that accepts writes, so it can
- * end up on an old primary.
+ * Connects the standby `id` to `primary`, if possible. A standby uses the first member that accepts writes, so it may
+ * connect to an old primary.
  */
 function connect({ rules }: World, state: State, id: MemberId, primary: MemberId): readonly ModelStep[] {
   const [own, its] = [memberOf(state, id).postgres, memberOf(state, primary).postgres];

@@ -18,7 +18,7 @@ export function broken(state: State): string | undefined {
 
 /**
  * Every acknowledged commit must exist on the confirmed primary, which is the primary that etcd names. This check also
- * detects split brain: a commit that a second primary acknowledges is missing on the confirmed one.
+ * detects split brain. If a second primary acknowledges a commit, the confirmed primary lacks that commit.
  */
 export function lost({ record, members, acknowledged }: State): string | undefined {
   const primary = members[record.primary];
@@ -51,7 +51,7 @@ function needlesslyWithdrawn({ record, members }: State): string | undefined {
   return undefined;
 }
 
-/** Whether the cluster must be able to recover: at least one member that may be promoted still exists. */
+/** Whether the cluster must be able to recover. Recovery is required as long as a promotable member still exists. */
 export function shouldRecover({ record, members, distrust }: State): boolean {
   // After etcd was restored from a backup, an administrator must choose the primary with `pgcm adopt`.
   if (distrust !== 0) return false;

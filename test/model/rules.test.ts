@@ -10,7 +10,7 @@ interface Absence {
   readonly arena: ArenaName;
   /** The problem that the model must find. */
   readonly leads: RegExp | 'stuck';
-  /** A second rule that the test leaves out, because either rule alone prevents the problem. */
+  /** A second rule to leave out. The problem appears only if both rules are missing. */
   readonly also?: Rule;
 }
 

@@ -2,14 +2,16 @@
  * The rules of the failover protocol. The model can leave out any rule, to show why this rule is needed. The rules have
  * the same numbers here and in the documentation. A suffix, as in `3-flush`, names a part of a rule.
  *
- * "supervise" is `pgcm supervise`. "The record" is the key in etcd that says who is the primary and who may be
- * promoted. A member that may be promoted is "entitled". "A write" is an update of this key. "The barrier" is a value
- * of synchronous_standby_names that makes all commits wait. "The advisory lock" is a lock in PostgreSQL that serialises
- * changes to this setting. "The agent" is pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic
- * health check.
+ * - "supervise" is `pgcm supervise`.
+ * - "The record" is the key in etcd that says who is the primary and who may be promoted.
+ * - "A write" is an update of the record.
+ * - A member is "entitled" if it may be promoted.
+ * - "The barrier" is a value of synchronous_standby_names that makes all commits wait.
+ * - "The advisory lock" is a lock in PostgreSQL that serialises changes to synchronous_standby_names.
+ * - "The agent" is pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic health check.
  */
 export const rules = {
-  '1': 'if etcd does not answer a write, the outcome is settled with another compare-and-set, not with a read',
+  '1': 'if etcd does not answer a write, supervise writes the record again; just reading the record is not enough',
   '1-before':
     'supervise reads the etcd revision for its compare-and-set before it changes synchronous_standby_names',
   '2': 'synchronous_standby_names is changed only in a session that holds the advisory lock',
@@ -41,8 +43,9 @@ export const rules = {
   '11': 'the monitor call stops a primary if the record names another primary',
   '11-timeline': 'the monitor call also stops a primary whose timeline differs from the one in the record',
   '15': 'a member removes itself from the record before it runs pg_rewind',
-  '15-always': 'before pg_rewind, a member always writes the record, even if the record does not list it',
-  '17': 'a member that has seen a newer record does not trust an older one',
+  '15-always':
+    'before pg_rewind, a member always writes the record, even if the record does not list this member',
+  '17': 'a member does not trust the record in etcd if the member has already seen a newer record',
   '17-ask':
     'before a member changes the record, it asks the other members whether they have seen a newer record',
 } as const;

@@ -4,8 +4,8 @@ import type { World } from './world.js';
 
 /**
  * Normalises a state of the model: drops data that no process will use again, and aborts operations that are certain to
- * fail. States that differ only in such details become equal, so the model checker has fewer states to explore. It
- * still finds the same problems.
+ * fail. States that differ only in such details become equal, so the model checker has fewer states to explore. The
+ * checker still finds the same problems.
  */
 export function simplified(world: World, state: State): State {
   let members: Member[] | undefined;
@@ -80,8 +80,8 @@ function simplifiedAgent(
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;
-  // The WAL of a destroyed host matters only if rule 10 is off. A promotion then needs the old primary's shutdown
-  // checkpoint.
+  // The WAL of a destroyed host matters only if rule 10 is off. Without that rule, a promotion needs the shutdown
+  // checkpoint from the old primary's WAL.
   const wal = lost && rules['10'] ? '' : postgres.wal;
   if (names === postgres.names && wal === postgres.wal) return postgres;
   return { ...postgres, names, wal };

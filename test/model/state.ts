@@ -5,13 +5,14 @@ export type MemberId = number;
 export const nobody = -1;
 
 /**
- * A set of members, as a bit mask. As a value of synchronous_standby_names, it can also contain `barrier` (see below).
+ * A set of members, as a bit mask. If the set stands for synchronous_standby_names, it can also contain the bit
+ * `barrier` (see below).
  */
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
- * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker barrier,
- * which only adds a name that no standby has: FIRST n (names, barrier).
+ * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker barrier.
+ * That barrier only adds a dummy standby name to the list: FIRST n (names, barrier).
  */
 export const barrier: Names = 128;
 
@@ -37,7 +38,7 @@ export interface Sender {
   readonly names: Names;
   /** The WAL flush position that the standby has reported. */
   readonly flushed: number;
-  /** Whether the standby has WAL that the primary lacks, on an older timeline. */
+  /** Whether the standby has WAL from an older timeline that the primary never received. */
   readonly diverged: boolean;
 }
 
@@ -52,7 +53,7 @@ export interface Postgres {
   readonly wal: Wal;
   /** The current value of synchronous_standby_names. */
   readonly names: Names;
-  /** Whether commits wait for standbys. After a change of the settings, the checkpointer updates this value. */
+  /** Whether commits wait for standbys. The checkpointer updates this flag some time after `names` has changed. */
   readonly waits: boolean;
   /** Commits that are waiting for standbys. */
   readonly waiting: Commits;
@@ -85,15 +86,15 @@ export interface Manager {
   /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
   /**
-   * The WAL position of the primary at the moment when the barrier was known to block all commits. A standby that has
+   * The WAL position of the primary when the manager proved that the barrier blocks all commits. A standby that has
    * flushed up to here has every acknowledged commit.
    */
   readonly position: number;
 }
 
 /**
- * The progress of a promotion or a rewind on this member. In the stage `ready`, neither is running. `fresh` and
- * `session` mean the same as in Manager.
+ * The progress of a promotion or a rewind on this member. In the stage `ready`, no promotion or rewind is in progress.
+ * `fresh` and `session` mean the same as in Manager.
  */
 export interface Agent {
   readonly stage: 'ready' | 'claimed' | 'promoted' | 'confirmed' | 'withdrawn' | 'rewinding';

@@ -10,8 +10,8 @@ import type { ModelStep, World } from './world.js';
 import { noFaults } from './world.js';
 
 /**
- * Formats the result of the model checker: the events that lead to a problem, and how each one changes the entitlement
- * record.
+ * Formats the result of the model checker: the events that lead to a problem, and how each event changes the
+ * entitlement record.
  */
 export function storyLines({ world, exploration }: Run): readonly string[] {
   const { finding } = exploration;
@@ -43,9 +43,9 @@ function stepLines(
 }
 
 /**
- * Shows how a forbidden state leads to data loss. For example, a promotable standby that lacks a commit does no harm
- * until it is promoted. So a second search finds the shortest sequence of further events that loses a commit. It
- * injects only crashes, and its limit on timelines is raised by one.
+ * Shows how a forbidden state leads to data loss. The loss may come later: for example, a promotable standby that lacks
+ * a commit does no harm until it is promoted. So a second search starts in the forbidden state, and finds the shortest
+ * path to a lost commit. This search allows one extra timeline, and no faults except crashes.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;

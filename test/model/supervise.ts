@@ -46,14 +46,15 @@ export class Supervise {
   }
 
   /**
-   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier is added to synchronous_standby_names
-   * before the new standby, or at the same time.
+   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier must be in effect first. So
+   * synchronous_standby_names never gets the new standby without the barrier.
    */
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
     if (count(standbys) > this.world.bounds.standbys) return [];
     // With several synchronous standbys, set the barrier first and the names later. Walsenders reload the setting at
-    // different times. One that still uses FIRST 2 (B, C) could otherwise count the new standby D in place of C.
+    // different times. Without this order, a walsender that still uses FIRST 2 (B, C) could count the new standby D in
+    // place of C.
     const closes = this.seesCopies() && !this.isClosed();
     const names = (closes ? this.member.postgres.names : standbys) | barrier;
     const stage = closes ? 'closing' : 'altered';
@@ -110,9 +111,10 @@ export class Supervise {
 
   /**
    * Returns true if no walsender can release waiting commits. Each walsender has its own copy of
-   * synchronous_standby_names. It releases commits only if that copy lists its standby and has no barrier. Outside this
-   * model, `pgcm supervise` cannot see the copies, and reads pg_stat_replication instead. The barrier puts dummy names
-   * before the standbys, so a walsender that has loaded it shows a larger sync_priority.
+   * synchronous_standby_names. A walsender releases commits only if its copy lists its standby and has no barrier.
+   *
+   * The real `pgcm supervise` cannot see these copies. It reads sync_priority in pg_stat_replication instead. The
+   * barrier puts dummy names at the start of the list, so sync_priority rises when a walsender loads the barrier.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -128,7 +130,7 @@ export class Supervise {
     return this.world.rules['3-copies'] && this.world.bounds.standbys > 1;
   }
 
-  /** Like isClosed(), but also requires that the walsenders of removed standbys have loaded the new list. */
+  /** Whether no walsender can release commits, and the walsenders of removed standbys have loaded the new list. */
   private isSettled(): boolean {
     const { wanted } = this.manager;
     const counts = ({ names, standby }: Walsender) => !has(wanted, standby) && has(names, standby);
@@ -145,13 +147,13 @@ export class Supervise {
       (sender, standby) => standby === this.id || !has(wanted, standby) || hasFlushed(sender),
     );
     return flushed
-      ? this.record(wanted, 'finds that the new standby has flushed the WAL up to the position of the proof')
+      ? this.record(wanted, 'finds that the new standby has flushed all WAL from before the test commit')
       : [];
   }
 
   /**
-   * Removes a synchronous standby. Rule 4: remove it from the entitlement record in etcd first, and from
-   * synchronous_standby_names second.
+   * Removes a synchronous standby. Rule 4 (see rules.ts): remove the standby from the entitlement record in etcd first,
+   * and from synchronous_standby_names second.
    */
   shrink(wanted: Names, why: string): readonly ModelStep[] {
     if (this.world.rules['4']) return this.record(wanted, why);
@@ -214,9 +216,9 @@ export class Supervise {
   }
 
   /**
-   * Used only when rule 1 (see rules.ts) is switched off. After a write that etcd did not answer, supervise rereads the
-   * entitlement record. If the write is not there, supervise undoes its change of synchronous_standby_names. This is
-   * unsafe, because the write may still take effect later.
+   * Used only when rule 1 (see rules.ts) is switched off. Supervise has sent an update of the entitlement record, but
+   * etcd has not answered. So supervise rereads the record. If the update is not there, supervise undoes its change of
+   * synchronous_standby_names. This is unsafe, because etcd may still apply the update later.
    */
   settleByReading(): ModelStep {
     return this.manager.fresh && this.maySet()

@@ -13,9 +13,10 @@ import { barrier, bit, has, memberOf, nobody } from './state.js';
 
 /**
  * Returns the key by which the model checker recognizes a state that it has already explored. The model treats all
- * members alike. So states that differ only in the names of the members count as one state. To find such states, the
- * members are sorted by some of their properties. Members that tie keep their order, so equivalent states can still get
- * different keys. The checker then explores both, which is slower but still correct.
+ * members alike. So states that differ only in the names of the members count as one state. To give these states the
+ * same key, this function sorts the members by role, status and WAL. Members that compare as equal keep their order, so
+ * two equivalent states can still get different keys. The checker then explores both states, which is slower but still
+ * correct.
  */
 export function canonicalKey(state: State): string {
   for (let id = 1; id < state.members.length; id++) {
@@ -39,7 +40,7 @@ function compare(state: State, a: MemberId, b: MemberId): number {
 const runs = { primary: 4, orphaned: 3, stopping: 2, standby: 1, down: 0 };
 const stages = { ready: 0, claimed: 1, promoted: 2, confirmed: 3, withdrawn: 4, rewinding: 5 };
 
-/** The number by which the members are sorted. It must not depend on their names. */
+/** The sort key of a member. It must not depend on the name of any member. */
 function rank({ record, members }: State, id: MemberId): number {
   const member = members[id];
   if (member === undefined) return 0;

@@ -32,7 +32,11 @@ test('during a reload, the newly listed standby D counts towards the old setting
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
   assert.equal(releasedUpTo(rules, [older, newcomer]), 4);
-  assert.equal(releasedUpTo(rules, [older, newcomer, walsender(c, B | C, 1)]), 1, 'C comes before D');
+  assert.equal(
+    releasedUpTo(rules, [older, newcomer, walsender(c, B | C, 1)]),
+    1,
+    'C has a higher priority than D, so the flush position of C must count',
+  );
 });
 
 test('two walsenders of one standby can satisfy FIRST 2 (standby, unknown_name), but not FIRST 1000 (standby)', () => {

@@ -14,12 +14,12 @@ export const none = -1;
  * Returns the WAL position up to which PostgreSQL releases the commits that wait for synchronous standbys. In this
  * model, synchronous_standby_names has the form FIRST n (...), with exactly n names in the list.
  *
- * PostgreSQL does not check that every listed standby is connected. Each walsender has its own copy of the setting, and
- * decides on its own:
- * - It selects all walsenders that find their standby in their own copy of the setting. A standby with two walsenders
- *   counts twice.
- * - It sorts the selected walsenders by sync_priority, and takes the first n.
- * - If it finds n walsenders, including itself, it releases commits up to the lowest flush position among them.
+ * PostgreSQL does not check that every listed standby is connected. Each walsender has its own copy of the setting. A
+ * walsender is a *candidate* if its copy lists its standby. A standby with two walsenders can therefore count twice.
+ * Each candidate decides on its own:
+ * - It sorts all candidates by sync_priority, and takes the first n.
+ * - If there are fewer than n, or if it is not among them, it releases nothing.
+ * - Otherwise it releases commits up to the lowest flush position of these n candidates.
  *
  * If two walsenders have the same priority, their order is undefined. The model picks the order that releases the most
  * commits.

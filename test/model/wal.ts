@@ -56,8 +56,8 @@ export function timelineOf(wal: Wal): number {
 
 /**
  * Whether a server with the log `source` can stream to a standby with the log `wal`. Like PostgreSQL, this function
- * compares only numbers: the standby's timeline must be in the source's history, and the standby must not be past the
- * point where that timeline ends on the source.
+ * compares only timeline numbers and positions. The standby's timeline must be in the source's history. Also, the
+ * standby must not be past the point where that timeline ends on the source.
  */
 export function canStream(wal: Wal, source: Wal): boolean {
   const starts = history(source);

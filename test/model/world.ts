@@ -11,7 +11,7 @@ export interface Faults {
   readonly crash: boolean;
   /** Only the postmaster is killed. A backend and the walsenders keep running. */
   readonly orphans: boolean;
-  /** A replication connection breaks. The walsender might not notice, and keep running. */
+  /** A replication connection breaks. The walsender may keep running, unaware of the break. */
   readonly cut: boolean;
   /** How many writes to etcd can be unanswered at the same time. Such a write may still take effect later. */
   readonly doubt: number;

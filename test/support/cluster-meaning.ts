@@ -182,11 +182,12 @@ export function playgroundMeaning(members: string, fencing: 'playground' | 'none
   const operations = at(primitive, 'operations', 'op') as readonly Pairs[];
   return {
     resource: `${String(at(clone, 'id'))} of ${String(at(primitive, 'id'))}`,
-    // Compare only these properties. The rest depend on the playground's hosts (fencing, number of CPU cores).
+    // Compare only these properties. The other properties depend on the playground's hosts (fencing, number of CPU
+    // cores).
     properties: pick(properties, ['no-quorum-policy', 'start-failure-is-fatal', 'transition-delay']),
     parameters: nvpairs(at(primitive, 'instance_attributes')),
     meta: nvpairs(at(primitive, 'meta_attributes')),
-    // A clone inherits the resource defaults (rsc_defaults). Its own meta attributes override them.
+    // A clone inherits the resource defaults (rsc_defaults). The clone's meta attributes override these defaults.
     clone: { ...defaults, ...nvpairs(at(clone, 'meta_attributes')) },
     operations: Object.fromEntries(
       operations.map(({ id, name = '', ...rest }) => operation(id === undefined ? '' : name, rest)),

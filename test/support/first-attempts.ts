@@ -10,8 +10,8 @@ const hints: readonly ClusterHint[] = [
 ];
 
 /**
- * Returns the results of the first `count` attempts to read the cluster state. Each result is a state or an error. The
- * function also calls hint() once with each possible value. Hints adjust how often pgcm polls the cluster manager.
+ * Returns the results of the first `count` attempts to read the cluster state. Each result is a state or an error.
+ * Meanwhile, this function sends every kind of hint once. (A hint adjusts how often pgcm polls the cluster manager.)
  */
 export async function firstAttempts(
   manager: Pick<ClusterManager, 'follow' | 'hint'>,

@@ -12,8 +12,8 @@ const fillBuffers = `
   INSERT INTO filler SELECT i, repeat('x', 7000) FROM generate_series(1, 10000) i ON CONFLICT DO NOTHING;
   CHECKPOINT`;
 /**
- * Updates old_rows. Then reads the large table several times, to evict the changed pages from shared_buffers. Eviction
- * writes them to disk without a checkpoint.
+ * Updates old_rows. Then reads the large table `filler` several times, to evict the changed pages from shared_buffers.
+ * Eviction writes them to disk without a checkpoint.
  */
 const changeOldRows = `
   SET synchronous_commit = local; SET enable_seqscan = off; SET enable_bitmapscan = off;
@@ -31,7 +31,7 @@ export async function changedPages(site: Site): Promise<ActiveFault | undefined>
   await runInApp(site, primary, fillBuffers);
   const cut = await cutOff(site);
   await runInApp(site, primary, changeOldRows);
-  return cut && { ...cut, description: `${cut.description}, and ${primary} changed old rows` };
+  return cut && { ...cut, description: `${cut.description}, and old_rows was updated on ${primary}` };
 }
 
 async function runInApp(site: Site, node: string, sql: string): Promise<void> {

@@ -10,15 +10,17 @@ const replayMs = 15_000;
 const maxExamples = 5;
 
 /**
- * Checks that no acknowledged row is lost, that two primaries never acknowledged writes at the same time, and that the
- * standbys have not diverged. If `agent` is 'pgcm', it also checks the entitlement record in etcd. A healthy cluster
- * must pass all these checks. Returns one message per violation.
+ * Runs the checks that a healthy cluster must pass, and returns one message per violation:
+ * - No acknowledged row is lost.
+ * - Two primaries never acknowledged writes at the same time.
+ * - No standby has diverged.
+ * - The entitlement record in etcd matches the cluster (checked only if `agent` is 'pgcm').
  */
 export async function violations(site: Site, agent: AgentName): Promise<readonly string[]> {
   const primary = await site.primary();
   if (primary === undefined) return ['there was no primary at the time of the check'];
-  // Read the acknowledgements before the rows. In the opposite order, a row that clients insert between the two reads
-  // would count as lost.
+  // First list the acknowledged writes, then read the table. In the opposite order, a row inserted between the two
+  // steps would wrongly count as lost.
   const acknowledged = site.writers.acknowledged();
   const rows = await site.writers.rowsOn(primary);
   const missing = lost(acknowledged, rows);
@@ -69,7 +71,7 @@ async function standbyViolations(
         );
         if (there !== here)
           return [
-            `the standby ${standby} has diverged: sum(v) of the table old_rows is ${here} there, but ${there} on ${primary}`,
+            `the standby ${standby} has diverged: sum(v) of the table old_rows is ${here} on ${standby}, but ${there} on ${primary}`,
           ];
         return lacks.length + more.length === 0
           ? []

@@ -14,7 +14,7 @@ const changeMs = 4_000;
  * not notice that the standby is cut off.
  */
 const behindMs = 700;
-/** Returns SQL that generates WAL. Unlike an INSERT, it does not wait for the synchronous standby. */
+/** Returns SQL that generates WAL. Unlike an INSERT, this SQL does not wait for the synchronous standby. */
 const wal = (megabytes: number): string =>
   `SELECT pg_logical_emit_message(false, 'torture', repeat('x', 1000000)) FROM generate_series(1, ${megabytes})`;
 const lastWal = wal(4);
@@ -40,7 +40,7 @@ export async function powerAtChange(site: Site, fault: PlannedFault): Promise<Ac
   if (primary === undefined || entitled === undefined) return undefined;
   const change = recordChange(site, changeMs);
   await signalProcess(site, entitled, 'postgres', 'KILL');
-  const when = (await change) ? 'and after the change of the record in etcd,' : 'and then';
+  const when = (await change) ? 'the record in etcd changed, and then' : 'and then';
   const powerCut = await cutPower(site, [primary], fault);
   return (
     powerCut && {
@@ -53,8 +53,10 @@ export async function powerAtChange(site: Site, fault: PlannedFault): Promise<Ac
 /**
  * The asynchronous standby is cut off from the primary, and misses the newest commits. Then PostgreSQL on the
  * synchronous standby is killed. If pgcm had a bug, it might now list the cut-off standby as promotable. Finally, the
- * primary loses power. The node that is promoted must have every acknowledged commit. (Freezing the asynchronous
- * standby would not make it miss commits, because the socket of a frozen process still receives data.)
+ * primary loses power. The node that is promoted must have every acknowledged commit.
+ *
+ * The test cuts the network instead of freezing the standby. A frozen standby would miss no commits, because its socket
+ * still receives data.
  */
 export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -68,7 +70,7 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
   await signalProcess(site, entitled, 'all of postgres', 'KILL');
   const changed = await change;
   const powerCut = await cutPower(site, [primary], fault);
-  const when = changed ? 'and after the change of the record in etcd,' : 'and then';
+  const when = changed ? 'the record in etcd changed, and then' : 'and then';
   return (
     powerCut && {
       ...powerCut,
@@ -87,12 +89,12 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
   const primary = await site.primary();
   const entitled = await entitledStandby(site, primary, fault.draws[0] ?? 0);
   if (primary === undefined || entitled === undefined) return undefined;
-  // The diverged standby connects to the new primary only if the timelines fork in the standby's last WAL file. So
-  // begin a new WAL file before the fork.
+  // Later, the diverged standby must connect to the new primary. That works only if the timelines fork in the standby's
+  // last WAL file. So start a new WAL file now: then the fork and all WAL after it fit into one file.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
-  // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer, it
-  // appears as `streaming`. To prolong this misleading state, write some WAL now, and throttle the future primary's
-  // network.
+  // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer,
+  // pg_stat_replication shows the standby as `streaming`. To prolong this misleading state, write some WAL now, and
+  // throttle the future primary's network.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);
@@ -104,21 +106,22 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
     !record.includes(`"primary":"${primary}"`) && /"entitled":\{[^}]*,/.test(record);
   const entitlement = recordThat(site, isEntitledAgain, entitledAgainMs);
   const first = await cutPower(site, [primary], fault);
-  const description = `${primary} lost its power, and its last WAL had not reached ${entitled}`;
+  const description = `${primary} lost its power before its last WAL reached ${entitled}`;
   const isFound = (await entitlement) !== undefined;
   await sendNormally(site, entitled);
   if (!isFound) return first && { ...first, description };
   const second = await cutPower(site, [await site.primary()], fault);
   return {
-    description: `${description}; later, a standby was entitled again, and ${second?.description ?? 'no node lost its power'}`,
+    description: `${description}; later, etcd listed a promotable standby again, and then ${second?.description ?? 'no node lost its power'}`,
     end: async () => `${(await first?.end?.()) ?? ''}; ${(await second?.end?.()) ?? ''}`,
   };
 }
 
 /**
- * The primary loses its power. A standby announces its promotion in etcd. Then the test freezes etcd, so the standby
- * becomes the primary but cannot record this. The new primary accepts writes, but must not acknowledge them. Then it
- * loses its power, too. If another node becomes the primary, every node must discard these writes.
+ * The primary loses its power. A standby writes to etcd that it is about to be promoted (its *claim*). Then the test
+ * freezes etcd. The standby becomes the primary, but cannot confirm its promotion in etcd. The new primary accepts
+ * writes, but must not acknowledge them. Then the new primary loses its power, too. If another node becomes the
+ * primary, every node must discard the unacknowledged writes.
  */
 export async function lostClaim(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const claim = recordThat(site, (record) => !record.includes('"claimant":""'), claimMs);

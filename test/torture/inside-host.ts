@@ -5,7 +5,7 @@ import type { Site } from './site.js';
  * Injects faults by running commands on a host. A power cycle clears all of these faults except a full disk.
  */
 
-/** A shell pattern. It matches one directory, because each host has only one version of PostgreSQL. */
+/** A shell glob for the data directory. It has only one match, because each host has only one version of PostgreSQL. */
 const dataDirectory = '/var/lib/postgresql/*/main';
 const filler = '/var/lib/postgresql/filler';
 /** A shell command that prints the state of every process. Processes that exit while the command runs are skipped. */

@@ -39,8 +39,8 @@ export function kindsWith(cluster: TortureCluster): readonly FaultKind[] {
 }
 
 /**
- * Faults that need a healthy cluster at the start. Each storm (a series of overlapping faults) starts with one of these
- * faults.
+ * Faults that can be injected only while the cluster is healthy. Each storm (a series of overlapping faults) starts
+ * with one of these faults.
  */
 export const openers: readonly FaultKind[] = [
   'move',
@@ -57,7 +57,7 @@ export function spanOf(kind: FaultKind): readonly [least: number, most: number] 
   if (/^power|successor|claim|diverged/.test(kind)) return [500, 12_000];
   if (/^(cut|changed)/.test(kind)) return [300, 12_000];
   if (kind.startsWith('stop')) return [300, 12_000];
-  // The host's watchdog is not frozen, and would restart the frozen services after 10 s. Stay below that.
+  // Freeze the host for less than 10 s. Its watchdog keeps running, and would restart the frozen services after 10 s.
   if (kind === 'freeze host') return [300, 8_000];
   if (kind === 'full disk') return [2_000, 8_000];
   if (kind === 'cold start') return [500, 5_000];

@@ -13,9 +13,9 @@ export function lost(
 /**
  * Finds primaries that acknowledged writes at the same time. There are two cases:
  * - Two servers acknowledged writes on the same timeline.
- * - After a new primary (on a higher timeline) had acknowledged its first write, a client sent a write to an old
- *   primary, which still acknowledged it. A write that was sent earlier does not count, because its acknowledgement may
- *   simply have been delayed.
+ * - A new primary (on a higher timeline) acknowledged its first write. After that moment, a client sent a write to an
+ *   old primary, and the old primary acknowledged it. Writes sent before that moment are no conflict, because their
+ *   acknowledgements may simply have been delayed.
  * @returns one sentence for each conflict
  */
 export function conflicts(acknowledged: readonly Acknowledged[]): readonly string[] {

@@ -7,13 +7,13 @@ import { clusters, kindsWith, openers, type FaultKind, type TortureCluster } fro
 
 export const help = `Usage: npm run torture -- [OPTIONS]
 
-This test causes random faults in a real cluster on this machine, several at the same time, while clients write to the
-cluster. After each series of faults, the cluster must recover without help. Then the test checks that every
+This test starts a real cluster on this machine. While clients write to the cluster, the test causes series of random,
+overlapping faults. After each series, the cluster must recover without help. Then the test checks that every
 acknowledged row still exists, and that two primaries never acknowledged writes at the same time (docs/torture.md).
 A failed check is called a violation.
 
 Options (default values are in parentheses)
-  --minutes N    keep starting new series of faults for N minutes (10); on a slow machine, the run may take twice that
+  --minutes N    cause faults for N minutes (10); on a slow machine, the run may take twice as long
   --seed N       seed that decides which faults happen; reuse the seed of an earlier run to replay its faults;
                  the default is random
   --cluster KIND cluster manager: pacemaker or native (pacemaker); native has no fencing

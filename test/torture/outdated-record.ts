@@ -13,10 +13,14 @@ const nobodyMs = 5_000;
 
 /**
  * Checks that a restore of etcd does not lead to a wrong promotion. etcd holds a record of the members that may be
- * promoted. The test backs up etcd. It then stops a standby that the record lists, so this standby misses some commits.
- * Next, it restores the backup and cuts the power of the primary. pgcm must not promote any member. Finally, the test
- * runs `pgcm adopt` to write a new record that names the other standby, which has every commit. The cluster must be
- * healthy when the test begins. Returns what went wrong, or undefined if the test passed.
+ * promoted. The cluster must be healthy when the test begins. The steps are:
+ * - Back up etcd.
+ * - Stop a standby that the record lists, so that this standby misses some commits.
+ * - Restore the backup, and start the standby again. The record now wrongly lists this standby.
+ * - Cut the power of the primary. pgcm must not promote any member.
+ * - Run `pgcm adopt` on the second standby, which has every commit. The command writes a new record.
+ *
+ * Returns what went wrong, or undefined if the test passed.
  */
 export async function testOutdatedRecord(
   site: Site,
@@ -57,7 +61,7 @@ interface Members {
 async function restoreOldRecord(site: Site, { primary, removed, successor }: Members): Promise<void> {
   const { cluster } = site;
   const backup = await backUpEtcd(cluster, primary);
-  // Only pgcm and PostgreSQL stop. The host keeps running, because the test also restores etcd on this host.
+  // Stop only pgcm and PostgreSQL on the standby. Its host must stay up, because the test also restores etcd there.
   await cluster.service(removed, 'stop', 'pgcm-supervise');
   await signalProcess(site, removed, 'all of postgres', 'KILL');
   const entitled = [primary, successor].sort().join();
@@ -73,8 +77,8 @@ async function restoreOldRecord(site: Site, { primary, removed, successor }: Mem
 }
 
 async function promotedOf(site: Site, names: readonly string[]): Promise<string | undefined> {
-  // A wrongly promoted member might have stopped by now, so pg_is_in_recovery() could miss it. First check which node
-  // acknowledged the latest write.
+  // A wrongly promoted member might have stopped by now, so pg_is_in_recovery() could miss it. So first check which
+  // node acknowledged the latest write. The old primary is off, so site.primary() can only return a new one.
   const acknowledged = await site.primary();
   if (acknowledged !== undefined) return acknowledged;
   for (const name of names) if ((await isInRecovery(site, name)) === 'f') return name;
@@ -83,8 +87,10 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
 
 /**
  * Retries `pgcm adopt` until it succeeds. The command fails for the first few seconds, because etcd still shows the old
- * primary as running. Each attempt gets a long timeout. If an attempt wrote the record and then timed out, every retry
- * would fail, because `pgcm adopt` refuses to replace a valid record.
+ * primary as running.
+ *
+ * Each attempt gets a long timeout, so that it does not time out after it has written the record. All retries would
+ * then fail, because `pgcm adopt` refuses to replace a valid record.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

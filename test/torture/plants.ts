@@ -24,8 +24,8 @@ export interface Plant {
 }
 
 /**
- * Source code for the bug `trimmed-wal`. It truncates the WAL of an old primary at the position where the timeline of
- * the new primary forks off.
+ * Source code for the bug `trimmed-wal`. This code truncates the WAL of an old primary at the point where the new
+ * primary's timeline begins.
  */
 const trimWal = `
 async function trimWal(options, from, signal) {
@@ -50,7 +50,7 @@ async function trimWal(options, from, signal) {
 export const plants: readonly Plant[] = [
   {
     name: 'entitled-before-proof',
-    says: 'a standby may be promoted as soon as it streams, without proof that it has all acknowledged data',
+    says: 'a standby is listed as promotable as soon as it streams, without proof that it has all acknowledged data',
     clusters,
     edits: [
       {

@@ -45,8 +45,8 @@ export async function recordChange(site: Site, withinMs: number): Promise<boolea
 }
 
 /**
- * Watches the record until a new value satisfies `fits`, and returns this value. Returns undefined on timeout
- * (`withinMs`).
+ * Watches the entitlement record, and returns the first new value for which `fits` returns true. Returns undefined if
+ * no such value appears within `withinMs` milliseconds.
  */
 export async function recordThat(
   site: Site,

@@ -1,4 +1,4 @@
-/** A random number generator (mulberry32) whose numbers depend only on the seed, unlike Math.random. */
+/** A random number generator (mulberry32). Unlike Math.random, it takes a seed, so its numbers are reproducible. */
 export class Random {
   #state: number;
 

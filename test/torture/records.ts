@@ -1,4 +1,4 @@
-/** The results that the clients of the torture test print, one JSON object per line. Times come from machineClock(). */
+/** The clients of the torture test print these results, one JSON object per line. Times come from machineClock(). */
 
 /** An insert that succeeded without a warning. Its row must never be lost. */
 export interface Acknowledged {
@@ -13,7 +13,8 @@ export interface Acknowledged {
 }
 
 /**
- * An insert with a warning, for example because the wait for a standby was cancelled. This is not an acknowledgement.
+ * An insert that returned a warning, for example because the wait for the synchronous standby was cancelled. The test
+ * does not count this insert as acknowledged.
  */
 export interface Warned {
   readonly kind: 'warned';

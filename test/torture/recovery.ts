@@ -11,7 +11,8 @@ const quickPollMs = 100;
 /** When one node is switched off, the clients of the other nodes must get answers within this time. */
 const withoutOneMs = 30_000;
 /**
- * The cluster must be healthy again within this time. The clock starts once all hosts and network links are up again.
+ * After a series of faults, the cluster must be healthy again within this time. The clock starts once all hosts and
+ * network links are up again.
  */
 const recoveryMs = 60_000;
 /**
@@ -77,8 +78,8 @@ async function describeHosts(site: Site): Promise<string> {
 
 /**
  * Switches off one node of a healthy cluster, and waits until all clients of the other nodes get answers again. The
- * cluster must recover while the node is still off: the remaining nodes have a quorum, and at least one of them is
- * eligible for promotion.
+ * cluster must recover while the node is still off. This is possible, because the remaining nodes have a quorum, and at
+ * least one of them is eligible for promotion.
  */
 export async function testWithoutOneNode(
   site: Site,
@@ -108,7 +109,7 @@ export async function testWithoutOneNode(
         const who = [...new Set(waiting)].join(', ');
         return {
           ms,
-          violation: `after ${victim} was switched off, some clients got no answer for ${seconds(withoutOneMs)}: clients of ${who}`,
+          violation: `after ${victim} was switched off, some clients of ${who} got no answer for ${seconds(withoutOneMs)}`,
         };
       }
       await site.wait(quickPollMs);

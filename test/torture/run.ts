@@ -19,7 +19,8 @@ import { Writers } from './writers.js';
 
 const minuteMs = 60_000;
 /**
- * If the test is killed, its database clients exit by themselves, this many seconds after the run's time limit.
+ * The database clients exit by themselves this many seconds after the run's time limit. So they do not run for ever if
+ * the test is killed.
  */
 const spareSeconds = 1_200;
 const followMs = 250;
@@ -125,7 +126,7 @@ class TortureRun {
   /** Reports a violation if there were too few faults, or too few kinds of faults. Such a run proves nothing. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
-    // Use the requested duration, not the elapsed time, so that extending the run does not raise the minimum.
+    // Use the requested duration, not the elapsed time, so that an extended run does not need more faults.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
     const missing =
@@ -162,7 +163,7 @@ class TortureRun {
   }
 
   async #removeOneNode(draw: number): Promise<readonly string[]> {
-    // Do not remove a node if Pacemaker uses the stock `pgsql` agent: the cluster might then need manual repair.
+    // Do not switch a node off if Pacemaker uses the stock `pgsql` agent: the cluster might then need manual repair.
     if (this.options.agent === 'stock') return [];
     const { ms, violation } = await testWithoutOneNode(this.site, draw, this.say);
     this.#absences.push(ms);
@@ -182,7 +183,7 @@ class TortureRun {
     return found;
   }
 
-  /** Looks for more violations in a cluster that has not recovered. Finds none if the cluster does not answer. */
+  /** Looks for more violations in a cluster that has not recovered. Returns [] if the checks cannot run. */
   async #checkAnyway(): Promise<readonly string[]> {
     try {
       return await violations(this.site, this.options.agent);

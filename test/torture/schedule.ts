@@ -30,10 +30,9 @@ const [fewest, most] = [11, 13];
 const openingMs = 6_000;
 
 /**
- * Plans the faults. The same arguments give the same plan, unless again() adds skipped faults. Each storm starts with
- * an opener: a fault that can be injected only while the cluster is still healthy. The other kinds of faults are dealt
- * like a shuffled deck of cards:
- * every kind is used once before any is repeated.
+ * Plans the faults. The same seed and options give the same plan, unless again() reschedules faults that a storm has
+ * skipped. Each storm starts with an opener: a fault that can be injected only while the cluster is still healthy. The
+ * other kinds of faults are dealt like a shuffled deck of cards: every kind is used once before any is repeated.
  */
 export class FaultSchedule {
   readonly #random: Random;
@@ -61,7 +60,7 @@ export class FaultSchedule {
     return { number: this.#storms, faults, fencedFor, absent };
   }
 
-  /** Reschedules faults that the previous storm skipped because it had no suitable host or process for them. */
+  /** Reschedules skipped faults. A storm skips a fault if there is no suitable host or process to break. */
   again(kinds: readonly FaultKind[]): void {
     this.#deck.push(...kinds.filter((kind) => !openers.includes(kind)));
   }

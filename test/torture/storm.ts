@@ -85,7 +85,7 @@ export async function switchOn(
 
 /**
  * Undoes leftover faults: reconnects all hosts, frees up disk space, and resumes frozen processes. A fault is left over
- * if its host was powered off when the fault was due to end.
+ * if the test could not end it on time, because the host was off at that moment.
  */
 export async function endLeftoverFaults(site: Site): Promise<void> {
   for (const { name, cable } of await site.hosts()) {

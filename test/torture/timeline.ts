@@ -8,7 +8,7 @@ const stallMs = 1_000;
 export class Timeline {
   readonly #start = machineClock();
   readonly #seen: { count: number; last: number; errors: number; told: boolean };
-  /** One log message for each primary that has acknowledged writes so far. */
+  /** The primaries that have acknowledged writes so far. Each is stored as the log message that announced it. */
   readonly #primaries = new Set<string>();
   #primary = '';
   #isDouble = false;

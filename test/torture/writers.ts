@@ -80,14 +80,14 @@ export class Writers {
   }
 
   /**
-   * Finds the clients with no acknowledged write in the last `withinMs`. For each of them, returns what it connects to,
-   * such as "PgBouncer on app01".
+   * Finds the clients with no acknowledged write in the last `withinMs`. Returns the name of each client's target, such
+   * as "PgBouncer on app01".
    */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** Like silent(), but finds the clients that have not sent a successful write since `moment`. */
+  /** Like silent(), but counts an acknowledged write only if the client sent it at `moment` or later. */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

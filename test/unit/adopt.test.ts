@@ -66,7 +66,7 @@ describe('pgcm adopt', () => {
     assert.ok(counter > 42);
     assert.ok(
       highest > 8,
-      `the published topology has timeline 8, but the highest timeline in the new record is ${highest}`,
+      `the highest timeline in the new record is ${highest}, but must exceed timeline 8 of the member list in etcd`,
     );
     assert.ok(store.topologyRemoved);
     assert.ok(said.some((line) => line.startsWith('pg02: the node is offline, and no program listens')));

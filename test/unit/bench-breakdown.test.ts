@@ -9,7 +9,10 @@ import { complaintsIn } from '../../bench/proxies.js';
 import type { Ack } from '../../bench/records.js';
 import type { SwitchResult } from '../../bench/switch.js';
 
-/** The same moment on the wall clock (`date`) and on the monotonic clock (`zero`). All times below count from it. */
+/**
+ * The same moment on the wall clock (`date`) and on the monotonic clock (`zero`). All times below are milliseconds
+ * after this moment.
+ */
 const date = Date.now();
 const zero = onMachineClock(date);
 

@@ -42,7 +42,7 @@ describe('the benchmark results for one failover tool', () => {
     });
   });
 
-  it('contain the errors per run, and the lost writes of all runs together', () => {
+  it('contain the min, median and max of the errors per run, and the total of lost writes', () => {
     const run = peerRun(observation);
     const runs: PeerRun[] = [
       run,
@@ -57,7 +57,7 @@ describe('the benchmark results for one failover tool', () => {
 });
 
 describe('the table that compares the failover tools', () => {
-  it('has medians, and a range if the runs differ', () => {
+  it('shows the median of the runs, and adds the range if the runs differ', () => {
     const run = peerRun(observation);
     const figures = summarisePeer([run, { ...run, stall: 330, errors: 0 }]);
     assert.deepEqual(table('switchover', [{ title: 'one', figures }]), [

@@ -106,7 +106,7 @@ test('the resource usage of a daemon includes its running and exited children, b
     stat(11, 10, 10),
     stat(12, 11, 5),
     stat(20, 1, 900),
-    // PostgreSQL, which keeps running when the daemon exits.
+    // The next two processes are PostgreSQL. They run in their own Unix session (30), so they are not counted.
     stat(30, 10, 700, 0, 30),
     stat(31, 30, 700, 0, 30),
   ];
@@ -114,7 +114,7 @@ test('the resource usage of a daemon includes its running and exited children, b
   assert.equal(usageOf(99, stats), undefined);
 });
 
-test('clients are numbered consecutively from 0, across all the hosts they connect to', () => {
+test('client numbers start at 0, and continue from one host to the next', () => {
   const target = (name: string, clients: number) => ({ name, host: name, port: 1, clients });
   const targets = [target('pg01', 2), target('pg02', 1), target('app01', 2)];
   assert.deepEqual(

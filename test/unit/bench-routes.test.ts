@@ -39,7 +39,7 @@ describe('the results of the benchmark with many proxies', () => {
     });
   });
 
-  it('count a route as missed if a proxy applies neither it nor a newer one in time', () => {
+  it('count a route as missed if a proxy does not apply this route or a newer route in time', () => {
     const applied = [saw('a', 5, 110), saw('a', 7, 2_020), saw('b', 7, 2_030)];
     assert.equal(figures(puts, applied).missed, 1);
     assert.equal(figures(puts, [...applied, saw('b', 5, 1_200)]).missed, 1);
@@ -51,7 +51,7 @@ describe('the results of the benchmark with many proxies', () => {
     const applied = [saw('a', 6, 110), saw('b', 5, 105), saw('b', 6, 120)];
     const found = figures(burst, applied);
     assert.equal(found.missed, 0);
-    // A proxy may skip routes that are published in a burst, so their latency is not measured.
+    // A proxy may skip routes that are published in a burst, so the latency of these routes is not measured.
     assert.ok(Number.isNaN(found.applied_ms.max));
   });
 

@@ -27,7 +27,7 @@ let proxies: FakeProxyRegistry;
 let lines: CleanupLine[];
 /** The nodes whose clients are paused. */
 let paused: Set<string>;
-/** The ids of the switchovers that have requested to move the primary. */
+/** The ids of the switchovers that have a pending request to move the primary. */
 let moves: string[];
 /** The nodes and proxies that do not answer. */
 let away: Set<string>;
@@ -127,7 +127,7 @@ function clean(forgetProxy = '', signal = never): Promise<readonly string[]> {
 const said = (kind: CleanupLine['kind']): readonly string[] =>
   lines.filter((line) => line.kind === kind).map(({ text }) => text);
 
-/** A switchover died after it had requested a pause and a move. */
+/** Simulates a switchover that paused the clients, asked to move the primary, and then died. */
 function runDied(): void {
   lock.take(holder, false);
   requests.put(request);
@@ -162,7 +162,7 @@ describe('pgcm cleanup', () => {
     assert.match(text, /^the request of switchover dead-run to move the primary: removed/m);
   });
 
-  it('does nothing if it runs again', async () => {
+  it('finds nothing to remove on a second run', async () => {
     runDied();
     await clean();
     lines = [];
@@ -293,7 +293,7 @@ describe('pgcm cleanup', () => {
     });
   }
 
-  it('reports a move request that still exists after it was cancelled', async () => {
+  it('reports a request to move the primary if cancelling did not remove the request', async () => {
     runDied();
     deaf = true;
     const left = await clean();

@@ -46,8 +46,8 @@ function isReady({ pid }: ChildProcess): boolean {
 }
 
 /**
- * Whether the program has opened the pipe /dev/fd/3. The test must keep the write end open until then, or the program
- * would block forever in open().
+ * Whether the program has opened the pipe /dev/fd/3. The test must not close the write end earlier. Without a writer,
+ * the program would block forever in open().
  */
 function isReading({ pid }: ChildProcess): boolean {
   const folder = `/proc/${pid ?? 0}/fd`;
@@ -55,7 +55,7 @@ function isReading({ pid }: ChildProcess): boolean {
   return readdirSync(folder).filter((fd) => linkOf(`${folder}/${fd}`) === pipe).length > 1;
 }
 
-/** The target of a symbolic link. Returns undefined if the program has closed that descriptor in the meantime. */
+/** Reads a symbolic link in /proc/PID/fd. Returns undefined if the program has already closed the file descriptor. */
 function linkOf(path: string): string | undefined {
   try {
     return readlinkSync(path);
@@ -122,7 +122,7 @@ describe('the program', () => {
     });
   }
 
-  it('reports that the primary was not moved if SIGTERM interrupts the switchover checks', async () => {
+  it('after a SIGTERM during the switchover checks, reports that the primary was not moved', async () => {
     // This server accepts connections but never answers. So `pgcm failover` hangs in its checks until the signal
     // arrives.
     const silent = createServer().listen(0, '127.0.0.1');

@@ -133,7 +133,7 @@ describe('the command line', () => {
     assert.deepEqual(problems('--nonsense', 'proxy'), ['--nonsense: no such option']);
   });
 
-  it('never quotes an argument in an error message if it could be a password', () => {
+  it('never prints an argument that could be a password', () => {
     const all = [
       ...problems('proxy', '--pgbouncer-pasword=hunter2'),
       ...problems('proxy', '--pgbouncer-pasword', 'hunter2'),

@@ -34,7 +34,7 @@ interface Given {
   readonly command?: (context: AnyContext) => Promise<number>;
 }
 
-/** Runs pgcm with fake commands. Each one adds its name to `started`, and then calls `given.command`. */
+/** Runs pgcm with fake commands. Each fake command adds its name to `started`, and then calls `given.command`. */
 async function pgcm(args: readonly string[], given: Given = {}): Promise<Ran> {
   const text = { stdout: '', stderr: '' };
   const output = (name: 'stdout' | 'stderr') => ({
@@ -239,7 +239,7 @@ describe('an error thrown by a command', () => {
     assert.deepEqual([status, stderr], [143, 'pgcm: interrupted by SIGTERM\n']);
   });
 
-  it('is printed with a stack trace if it is a bug in pgcm', async () => {
+  it('is printed with a stack trace if the error comes from a bug in pgcm', async () => {
     const { status, stderr } = await failing(new TypeError('x is not a function'));
     assert.equal(status, 1);
     assert.match(stderr, /^pgcm: x is not a function\nTypeError: x is not a function\n {4}at /);
@@ -314,7 +314,7 @@ describe('signals', () => {
     try {
       const signal = abortOnSignals({ on: () => undefined, exit: () => undefined });
       for (let question = 0; question < 50; question++) signal.addEventListener('abort', () => undefined);
-      // Node prints such a warning in a later turn of the event loop.
+      // Wait, because Node would emit the memory leak warning in a later turn of the event loop.
       await new Promise((resolve) => setImmediate(resolve));
     } finally {
       process.off('warning', onWarning);

@@ -14,7 +14,7 @@ describe('the userlist.txt of PgBouncer', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-clients-'));
   after(() => rmSync(folder, { recursive: true }));
 
-  it('contains the PgBouncer admin and the PostgreSQL roles. PgBouncer reloads the list after a change', async () => {
+  it('contains the PgBouncer admin and the PostgreSQL roles, and is reloaded after a change', async () => {
     const file = join(folder, 'userlist.txt');
     const stop = new AbortController();
     const bouncer = new FakeBouncer();
@@ -45,7 +45,7 @@ describe('the userlist.txt of PgBouncer', () => {
       primary: () => parseAddress('10.0.0.1'),
       ask: () => {
         asked += 1;
-        // Once the proxy asks for the roles a second time, it has finished processing the first answer.
+        // Stop at the second request for the roles. By then, the proxy has processed the first answer.
         if (asked === 2) stop.abort();
         return Promise.resolve([]);
       },

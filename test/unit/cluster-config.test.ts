@@ -14,7 +14,7 @@ import {
 
 const members = 'pg01=10.0.0.1 pg02=10.0.0.2 pg03=10.0.0.3';
 
-/** The options for the cluster of the playground. */
+/** The options that describe the playground, which is pgcm's test cluster. */
 const playground: Pairs = { 'cluster-members': members, 'postgres-data-dir': '/var/lib/postgresql/15/main' };
 
 const rebuilding = ['--agent-rebuild'];
@@ -70,7 +70,7 @@ describe('cluster-config', () => {
             clone: theirs.clone,
           },
         );
-        // Parameters that the playground does not set have the default values of the agent.
+        // If the playground does not set a parameter, the printed value must be the agent's default.
         assert.deepEqual(meaning.parameters, {
           ...pick(agentDefaults(), Object.keys(meaning.parameters)),
           ...theirs.parameters,
@@ -127,8 +127,8 @@ describe('cluster-config', () => {
     // Both versions need --force to accept a duration in milliseconds.
     const inMilliseconds = calls.filter((words) => words.some((word) => /=\d+ms$/.test(word)));
     assert.ok(inMilliseconds.length > 0 && inMilliseconds.every((words) => words.includes('--force')));
-    // In "resource create", options after "promotable" belong to the clone in one version. In the other version, they
-    // belong to the primitive.
+    // "resource create" must not contain "promotable". One pcs version applies the options after this word to the
+    // clone, but the other version applies them to the primitive.
     const create = calls.find((words) => words.includes('create'));
     assert.equal(create?.includes('promotable'), false);
   });

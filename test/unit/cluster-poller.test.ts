@@ -9,11 +9,11 @@ import { eventually } from '../support/eventually.js';
 const view = viewOf(healthyTopology());
 
 /**
- * The poller asks Pacemaker for the cluster state. A hint tells it about an event, such as an upcoming switchover, so
- * that it can bring the next poll forward or delay it.
+ * The poller asks Pacemaker for the cluster state. A hint tells the poller about an event, such as an upcoming
+ * switchover. The poller may then run its next poll earlier or later.
  */
 describe('the code that polls the cluster manager', () => {
-  it('waits after a poll for at least as long as the poll took, even if clients are waiting', async () => {
+  it('pauses between polls for at least the duration of the last poll, even if clients are waiting', async () => {
     const looks: { began: number; ended: number }[] = [];
     const done = new AbortController();
     const poller = new ClusterPoller({
@@ -28,12 +28,12 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during a poll, so the next poll follows immediately. The hint also cuts the poll interval to 30
-    // ms. But a poll takes 60 ms, so all later polls must still be 60 ms apart.
+    // This hint arrives during the first poll, so the second poll follows without a pause. The hint also cuts the poll
+    // interval to 30 ms. But a poll takes 60 ms, so every later pause must still last at least 60 ms.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
-    // Allow 59 ms, because a timer can fire a millisecond early as measured by monotonic().
+    // Allow 59 ms: compared with the monotonic() clock, a timer can fire 1 ms early.
     for (const pause of pauses.slice(1))
       assert.ok(
         pause >= 59,

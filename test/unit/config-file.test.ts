@@ -111,7 +111,7 @@ describe('writing the config file', () => {
     assert.equal(readFileSync(file, 'utf8'), 'new');
   });
 
-  it('keeps the old file, and leaves no temporary file, if the signal is aborted', async () => {
+  it('keeps the old file, and leaves no temporary file, if the write is aborted', async () => {
     writeFileSync(file, 'old');
     const stop = new AbortController();
     stop.abort(new PgcmError('timed-out', 'too late'));
@@ -130,7 +130,7 @@ describe('writing the config file', () => {
     await assert.rejects(writeConfigFile(file, '', never), /pgbouncer\.ini: this path is not a regular file/);
   });
 
-  /** Writes a long text to the file from a child process, and waits for the child to exit. */
+  /** Starts a child process that writes a long text to the config file. Waits for the child to exit. */
   const writeElsewhere = (limits: string, signal: string): ReturnType<typeof spawnSync> => {
     const module = import.meta.resolve('../../src/templates/replace-file.js');
     const script = `const { writeConfigFile } = await import(${JSON.stringify(module)});
@@ -149,7 +149,7 @@ describe('writing the config file', () => {
 
   it('keeps the old file after a crash before the rename, and cleans up on the next write', async () => {
     writeFileSync(file, 'old');
-    // This fake AbortSignal kills the process when writeConfigFile() checks it, which is just before the rename.
+    // writeConfigFile() checks its AbortSignal just before the rename. This fake signal then kills the process.
     const writer = writeElsewhere('', "{ get aborted() { process.kill(process.pid, 'SIGKILL'); } }");
     assert.equal(
       writer.signal,
@@ -202,7 +202,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
 `;
   const lines = (): string[] => readFileSync(file, 'utf8').trim().split('\n').slice(1);
 
-  it('points a read-only database to the healthy standbys, or omits it if there are none', async () => {
+  it('points a read-only database to the healthy standbys, and omits this database if no standby is healthy', async () => {
     template(READ_ONLY);
     const config = await open();
     await config.write(viewAt('10.77.0.11', topologyOf('pg01')), never);
@@ -215,13 +215,13 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('has its read-only database paused only if that database might point to the primary', async () => {
+  it('lists a read-only database among the databases to pause only if it might point to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(
       config.follows,
       ['app', 'app_ro'],
-      'until the first write, a file left by an earlier process might point app_ro to the primary',
+      'before the first write, app_ro must be listed: in an old pgbouncer.ini, it might point to the primary',
     );
     await config.write(viewAt('10.77.0.11', undefined, 'primary'), never);
     assert.deepEqual(lines()[1], 'app_ro = host=10.77.0.11 port=5432 dbname=app');
@@ -269,7 +269,7 @@ describe('the [databases] entries of a pgbouncer.ini', () => {
     return { databases: Object.fromEntries(databases), otherwise, named: [...named] };
   };
 
-  it('are returned as two lists: all of them, and those that point to the primary', () => {
+  it('are returned as two lists: all entries, and the entries that point to the primary', () => {
     const ini = `; a = host=10.0.0.1
       [databases]
       app = host=10.0.0.1 port=5432 dbname=app

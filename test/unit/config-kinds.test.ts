@@ -58,7 +58,7 @@ describe('the types of option values', () => {
     refuses(duration(), '-5s', /not a duration/);
     refuses(duration(), '', /not a duration/);
     refuses(duration(), 'a\u001bb', /"a\\u001bb" is not a duration/);
-    // Node.js timers fire immediately if the delay is 2^31 ms or longer.
+    // The limit is 24 days, because a Node.js timer fires immediately if its delay is 2^31 ms (24.8 days) or longer.
     reads(duration(), '576h', 24 * 86_400_000);
     refuses(duration(), '577h', /too long: the longest duration is 576h0m0s/);
     refusesToml(duration(), 5, /5 has no unit, did you mean "5s"\?/);

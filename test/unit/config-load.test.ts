@@ -44,7 +44,7 @@ describe('the sources of an option', () => {
     assert.equal(file?.path, two);
   });
 
-  it('if a flag is repeated, the last value wins, except that list options collect all values', async () => {
+  it('a repeated flag uses its last value, but a repeated list flag collects all values', async () => {
     const { config } = await load({
       flags: { 'etcd-timeout': ['1s', '2s'], 'failover-api-endpoints': ['a:1', 'b:2,c:3'] },
     });
@@ -153,7 +153,7 @@ describe('mistakes in the configuration', () => {
     assert.equal((await problemsOf({ env: { PGCM_ETCD_ENDPOINT: 'x' } })).length, 1);
   });
 
-  it('the file and the environment may contain options of other commands', async () => {
+  it('a command accepts options of other commands in the file and in the environment', async () => {
     const given = {
       toml: 'bind-address = "127.0.0.1:1"\nlock-timeout = "1s"',
       env: { PGCM_PAUSE_TIMEOUT: '1s' },
@@ -314,7 +314,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('the environment overrides the TOML file, even if only one of them uses a password file', async () => {
+  it('the environment overrides the TOML file, even if one sets a password and the other a password file', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',
@@ -370,7 +370,7 @@ describe('password files and TLS files', () => {
     ]);
   });
 
-  it('cause a warning if every user can read a private key, or a configuration file that contains a password', async () => {
+  it('cause a warning if a private key is world-readable, or if a password is in a world-readable config file', async () => {
     const key = temporaryFile(KEY, 0o644);
     const certificate = temporaryFile(CERTIFICATE, 0o644);
     const toml = (secrets: string): string =>
@@ -430,7 +430,7 @@ describe('access control for the failover API', () => {
     assert.deepEqual(await problemsOf({}), []);
   });
 
-  it('needs api-operators if certificates are used; api-readers needs certificates', async () => {
+  it('requires api-operators if certificates are set, and requires certificates if api-readers is set', async () => {
     assert.match((await supervise(tls)).join(), /^api-operators is empty.*api-operators = \["\*"\]$/);
     assert.match((await supervise({ 'api-readers': 'x', 'api-insecure': 'true' })).join(), /need api-tls-ca/);
   });

@@ -16,8 +16,8 @@ import { packageFile } from '../../src/util/package-root.js';
 import { load, temporaryFile } from '../support/config.js';
 
 /**
- * The options of pgsql-cluster-manager, which pgcm replaces. Existing configuration files depend on their names and
- * defaults.
+ * The options of pgsql-cluster-manager, which pgcm replaces. Existing configuration files depend on these option names
+ * and defaults.
  */
 const inherited = {
   'etcd-namespace': '',
@@ -53,7 +53,7 @@ const inherited = {
 };
 
 /**
- * A valid configuration in which every option has a non-default value, except for the password and token files.
+ * A valid configuration. Every option has a non-default value, except the options that name a password or token file.
  */
 const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> = {
   'log-format': 'json',
@@ -259,7 +259,7 @@ describe('the options', () => {
       );
   });
 
-  it('are not inserted into a document whose options:start and options:end markers are swapped', () => {
+  it('are not written into the docs if the marker options:end comes before options:start', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });

@@ -63,8 +63,8 @@ describe('the parser for the output of crm_mon', () => {
     );
   });
 
-  // Pacemaker calls a node unclean if it has lost contact with the node, and has not fenced it yet.
-  it('does not treat the promoted instance of an unclean node as the primary', () => {
+  // A node is "unclean" if Pacemaker has lost contact with it, and has not fenced it yet.
+  it('does not treat an unclean node as the primary, even if its role is Promoted', () => {
     const unclean = healthy.replace(
       /(<node name="pg01" id="1" online="true"[^>]*)unclean="false"/,
       '$1unclean="true"',
@@ -73,7 +73,7 @@ describe('the parser for the output of crm_mon', () => {
     assert.equal(parse(unclean).primary.kind, 'none');
   });
 
-  it('fails if the configured clone resource is missing, and lists the existing ones', () => {
+  it('fails if the configured clone resource is missing, and lists the clone resources that exist', () => {
     refused(healthy, /no clone named other .*msPostgresql.*pacemaker-resource/, 'other');
   });
 

@@ -7,7 +7,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../../src/util/d
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
 
-/** This is a function so that TypeScript does not narrow `signal.aborted` based on an earlier check. */
+/** Reads `signal.aborted`. Without this function, TypeScript would assume that an earlier check still holds. */
 const isAborted = (signal: AbortSignal | undefined): boolean => signal?.aborted === true;
 
 describe('runWithDeadline', () => {
@@ -106,7 +106,7 @@ describe('withEither', () => {
   });
 
   for (const which of [0, 1]) {
-    it(`aborts the callback if sources[${which}] is aborted before or during the call`, async () => {
+    it(`aborts the callback if signal ${which + 1} of 2 is aborted before or during the call`, async () => {
       const reason = new PgcmError('aborted', 'enough');
       const sources = [new AbortController(), new AbortController()] as const;
       const reasonOf = withEither(sources[0].signal, sources[1].signal, async (on) => {

@@ -30,14 +30,14 @@ describe('the primary address that pgcm publishes in etcd', () => {
     assert.equal(wantedPrimary(two, 'pg02', promoted).kind, 'keep');
   });
 
-  it('points to a newly promoted node once the old primary is demoted or known to be down', () => {
+  it('changes to a newly promoted node as soon as the old primary is demoted or known to be down', () => {
     const early = { kind: 'primary', name: 'pg02', early: true };
     assert.deepEqual(wantedPrimary(between({ role: 'standby' }), 'pg02', promoted), early);
     assert.deepEqual(wantedPrimary(between({ role: 'stopped' }), 'pg02', promoted), early);
     assert.deepEqual(wantedPrimary(between({ role: 'unknown', online: false }), 'pg02', promoted), early);
   });
 
-  it('does not point to a newly promoted node while another member might still be a primary', () => {
+  it('does not change to a newly promoted node while another member might still be a primary', () => {
     assert.equal(
       wantedPrimary(between({ role: 'unknown', online: false, unclean: true }), 'pg02', promoted).kind,
       'keep',

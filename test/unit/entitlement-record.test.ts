@@ -24,7 +24,7 @@ const line =
 
 /**
  * The entitlement record in etcd names the primary, and the members that have every acknowledged commit (`entitled`).
- * Before a promotion, a member reserves a new timeline number in the record. This is called a claim.
+ * Before a promotion, a member reserves a new timeline number in the record. This reservation is called a claim.
  */
 describe('the record of who may be promoted', () => {
   it('is one line without spaces, with the fields in a fixed order', () => {

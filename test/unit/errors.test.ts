@@ -35,7 +35,7 @@ describe('the text of an error', () => {
     assert.equal(describeError(error), 'refused ::1, refused 127.0.0.1');
   });
 
-  it('is the name of the error if it has no message', () => {
+  it('is the name of the error if the error has no message', () => {
     assert.equal(describeError(new TypeError()), 'TypeError');
   });
 

@@ -52,7 +52,7 @@ async function lostAfter(lease: Lease, start: number): Promise<number> {
 }
 
 describe('a lease', () => {
-  it('is lost if it is not renewed within 90% of its TTL, counted from when it was requested', async () => {
+  it('is lost after 90% of its TTL without a renewal; the TTL counts from when the lease was requested', async () => {
     const etcd = new FakeLeases(fails);
     etcd.grantAfter = 1_500;
     const start = performance.now();
@@ -101,7 +101,7 @@ describe('a lease', () => {
     assert.match(String(lease.lost.reason), /etcd says that the lease has ended/);
   });
 
-  it('is lost at its deadline, even if a blocked event loop keeps its timer from firing', async () => {
+  it('is lost at its deadline, even if the expiry timer cannot fire because the event loop is blocked', async () => {
     const etcd = new FakeLeases(fails);
     const lease = await Lease.grant(etcd, 1, forever);
     const start = performance.now();
@@ -110,7 +110,7 @@ describe('a lease', () => {
     assert.match(String(lease.lost.reason), /did not run for 900ms/);
   });
 
-  it('notifies listeners of its loss even if its expiry timer fires slightly early', async () => {
+  it('tells its listeners that it is lost, even if the expiry timer fires slightly early', async () => {
     // Timers count whole milliseconds, so a timer can fire a little early. Then the lease must start another timer.
     const etcd = new FakeLeases(() => new Promise(() => undefined));
     let lost = 0;

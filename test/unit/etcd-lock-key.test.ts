@@ -42,7 +42,7 @@ describe('the keys of the failover lock', () => {
     '{"id":1,"host":"h","pid":2,"since":"s"}',
     '{"id":"S"}',
   ]) {
-    it(`identify no lock holder if the value is ${value || 'empty'}`, () => {
+    it(`do not identify the lock holder if their value is ${value || 'empty'}`, () => {
       assert.equal(parseHolder(Buffer.from(value)), undefined);
     });
   }

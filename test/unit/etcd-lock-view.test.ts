@@ -12,7 +12,7 @@ type Over<T> = (elapsed: number) => T;
  * A fake etcd in which a switchover holds the failover lock. The switchover counts as alive while its process keeps
  * renewing the lock's lease.
  * @param remaining the lease's remaining TTL in ms, or undefined once the lease has expired
- * @param term the Raft term of etcd. It rises when etcd elects a new leader
+ * @param term the Raft term of etcd. The term increases when etcd elects a new leader
  */
 function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LeaseLookCalls {
   const begun = monotonic();
@@ -42,7 +42,7 @@ const outcomeOf = async (
   return await view.removeDead(found, forever);
 };
 
-it('a switchover counts as dead if its lease expires, even if the TTL first stays at zero for 2 s', async () => {
+it('a switchover counts as dead if etcd shows a TTL of 0 for 2 s, and then reports the lease as expired', async () => {
   assert.equal(await outcomeOf((elapsed) => (elapsed < 2_000 ? 0 : undefined)), 'removed');
 });
 

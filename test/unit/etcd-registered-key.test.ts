@@ -13,7 +13,7 @@ const kv = (modRevision: bigint): KeyValue => ({
 
 /** A process, such as a proxy, registers by writing its state to its own key in etcd. */
 describe('a registered key', () => {
-  // dueIn() returns the time until the next write in ms, or undefined if no write is needed.
+  // dueIn() returns the number of milliseconds until the next write, or undefined if no write is needed.
   it('must be written once at the start, and again when its value changes', () => {
     const key = new RegisteredKey();
     assert.equal(key.dueIn('a', 0), 0);
@@ -22,7 +22,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('b', 0), 0);
   });
 
-  it('is not rewritten after an etcd watch event that is stale or just echoes the last write', () => {
+  it('is not rewritten if an etcd watch event is outdated, or only reports the last write of this process', () => {
     const key = new RegisteredKey();
     key.see(kv(10n), 10n);
     key.wrote('a', 10n);

@@ -17,7 +17,7 @@ describe('the roles in etcd', () => {
   });
 
   it('exist for every command that uses etcd', () => {
-    // Each of these commands either does not use etcd, or runs on a database host and has full access to etcd there.
+    // These commands need no role. Some do not use etcd. The rest run on a database host, with full access to etcd.
     const others = ['cluster-config', 'init', 'join', 'token', 'leave', 'remove', 'renew', 'join-service'];
     const users = commandNames.filter((name) => !others.includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());

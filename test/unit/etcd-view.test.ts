@@ -80,7 +80,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(view, [kv('a', 991n)], 991n), 'same');
   });
 
-  it('notices a restore even if etcd has already caught up with its pre-restore revision', () => {
+  it('notices a restore even if the etcd revision is already higher than before the restore', () => {
     const older = new View();
     read(older, [kv('a', 995n)], 1_000n);
     assert.equal(read(older, [kv('a', 900n)], 1_010n), 'restored');
@@ -95,7 +95,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(backAgain, [kv('a', 900n)], 1_010n), 'restored');
   });
 
-  it('notices a restore if a read returns a lower revision than an earlier write did', () => {
+  it('notices a restore if the revision of a read is lower than the revision of an earlier write', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.equal(view.replace([kv('a', 5n)], 8n, 7n, 8n), 'same');

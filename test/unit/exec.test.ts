@@ -14,7 +14,7 @@ after(() => rmSync(folder, { recursive: true }));
 const usual = { signal: new AbortController().signal, timeout: 60_000 };
 const sh = (script: string): [string, string[]] => ['sh', ['-c', script]];
 
-/** Waits until a script has written its pid into this file. */
+/** Waits until a script has written a pid into the file `name`, and returns the pid. */
 async function pidIn(name: string): Promise<number> {
   const file = join(folder, name);
   await eventually(() => existsSync(file) && readFileSync(file, 'utf8').endsWith('\n'));
@@ -89,7 +89,7 @@ describe('exec', () => {
     assert.deepEqual(said, ['done\n']);
   });
 
-  it('shows the `what` option instead of the command line in error messages', async () => {
+  it('shows the text of the option `what` in error messages, instead of the command line', async () => {
     const call = execOk('sh', ['-c', 'exit 1', 'password'], { ...usual, what: 'asking pg02' });
     await assert.rejects(call, (error: Error) => error.message.startsWith('asking pg02: exit status 1'));
   });
@@ -123,7 +123,7 @@ describe('exec', () => {
     assert.equal(stderr, 'last words\n');
   });
 
-  it('does not wait for a process that has left the process group and keeps the pipes open', async () => {
+  it('does not wait for a child that has left the process group, even if the child keeps the pipes open', async () => {
     const script = `setsid sh -c 'echo $$ > ${folder}/escaped; exec sleep 1000' & wait`;
     const controller = new AbortController();
     const call = exec(...sh(script), { ...usual, signal: controller.signal });

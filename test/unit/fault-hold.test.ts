@@ -14,8 +14,10 @@ const file = join(folder, 'hold');
 
 /**
  * `npm run test:faults` blocks a step of a switchover until the test has killed or frozen a process. The step waits as
- * long as the file `hold` exists. It can wait before it starts (`begin`), between sending a request to a node and
- * getting the reply (`answer`), or after its work (`end`).
+ * long as the file `hold` exists. The step can wait at one of three points:
+ *     begin   before the step starts
+ *     answer  after the step has sent a request to a node, but before it gets the reply
+ *     end     after the step has done its work
  */
 describe('a switchover step that is blocked by a test', () => {
   let done: string[] = [];

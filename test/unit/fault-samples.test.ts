@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { doublePrimaries, primaryPeriods, type Sample } from '../faults/samples.js';
 
 /**
- * Builds the samples of a node that is polled every 200 ms and answers in 5 ms. `timelines` has one entry per poll: the
- * node's timeline if it accepts writes, otherwise undefined.
+ * Builds the samples of a node that is polled every 200 ms and answers in 5 ms. `timelines` has one entry per poll. The
+ * entry is the node's timeline, or undefined if the node does not accept writes.
  */
 function samples(from: number, ...timelines: readonly (number | undefined)[]): readonly Sample[] {
   return timelines.map((timeline, index) => {
@@ -41,7 +41,7 @@ describe('the code that finds out which node was the primary, and when', () => {
     ]);
   });
 
-  it('finds a timeline on which two nodes wrote, one after the other', () => {
+  it('detects that two nodes wrote on the same timeline, even at different times', () => {
     const seen = new Map([
       ['pg01', samples(0, 2, undefined, undefined)],
       ['pg02', samples(3, undefined, undefined, 2)],

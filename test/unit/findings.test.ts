@@ -228,7 +228,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'no-sync-standby', 'pg02', /catchup/],
     },
     {
-      what: 'commits do not wait for the standby, although the cluster manager shows it as synchronous',
+      what: 'the cluster manager shows the standby as synchronous, but commits do not wait for this standby',
       change: sender('pg02', { syncState: 'async' }),
       finds: ['forbids', 'no-sync-standby', 'pg02', /do not wait/],
     },
@@ -379,7 +379,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
     },
     {
-      what: 'the only proxy on a PostgreSQL node is gone, so the clients there would never reach the new primary',
+      what: 'the only proxy on a PostgreSQL node is gone, so the clients of that proxy would never reach the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
       finds: [
         'overridable',
@@ -464,7 +464,7 @@ describe('findings', () => {
     assert.deepEqual(refusing(switchoverFindings(own, options, 'test'), { force: false }), []);
   });
 
-  it('if neither the member named by --to nor any other is a safe target, the finding says what to do next', async () => {
+  it('if --to is given but no member is a safe target, the finding says what to do next', async () => {
     const { facts, options } = await healthyFacts();
     const none = sender('pg02', { state: 'catchup' })(facts);
     const [refusal] = switchoverFindings(none, { ...options, to: 'pg03' }, 'test');
@@ -504,7 +504,7 @@ describe('findings', () => {
     }
   });
 
-  it('the finding says that an abandoned lock expires after 10 s, or after 60 s if its holder is unknown', async () => {
+  it('the finding says when an abandoned lock expires: after 10 s, or after 60 s if the lock holder is unknown', async () => {
     const { facts, options } = await healthyFacts();
     const holder = { id: 'other', host: 'ops1', pid: 7, since: '2026-01-01T00:00:00Z' };
     for (const [who, seconds] of [
@@ -533,7 +533,7 @@ describe('findings', () => {
     assert.match(describeWeighed(blocker, false), /^overridable: .*SELECT 1; forbids: pg03: .*terminate/);
   });
 
-  it('one earlier switchover, even with a failed clean-up, is enough to estimate the length of the pause', async () => {
+  it('one earlier switchover is enough to estimate the length of the pause, even if its clean-up failed', async () => {
     const { facts, options } = await healthyFacts();
     const refused = reportOf('refused', {
       status: 3,
@@ -556,7 +556,7 @@ describe('findings', () => {
     assert.deepEqual(kinds, ['etcd-silent']);
   });
 
-  it('a node without quorum is reported only once, in the words of its cluster manager', async () => {
+  it('a node without quorum causes only one finding, which uses the message from the cluster manager', async () => {
     const { facts, options } = await healthyFacts();
     const obstacle = { kind: 'no-quorum', text: 'etcd has no majority', wayOut: 'start etcd' };
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));

@@ -72,7 +72,7 @@ describe('the metric that counts switchovers', () => {
     await eventually(() => reads === (reads = feed.reads), { every: 100 });
   });
 
-  it('does not count switchovers from before the first scrape, but still reports how the latest one ended', async () => {
+  it('does not count switchovers that ended before the first scrape, but reports the latest outcome', async () => {
     feed.add('done');
     feed.add('rolled-back');
     start();
@@ -87,7 +87,7 @@ describe('the metric that counts switchovers', () => {
     assert.deepEqual(counted(), { done: 1, 'cleanup-left': 1 });
   });
 
-  it('counts an unknown outcome as `unexpected`, and does not use its text as a label', async () => {
+  it('counts an unknown outcome under the label `unexpected`, instead of creating a new label', async () => {
     start();
     watch.scraped();
     await eventually(() => feed.reads > 1);

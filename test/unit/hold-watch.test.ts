@@ -50,7 +50,7 @@ class FakePauses {
 /**
  * The proxy probes the primary at its published address (the route). If the primary accepts no clients, the proxy
  * pauses PgBouncer. This pause is called a hold. The proxy can also close PgBouncer's connections to a lost primary.
- * `cuts` records each time it does so.
+ * Each time, the address of that primary is added to `cuts`.
  */
 describe('a proxy that watches for the loss of the primary', () => {
   let pauses: FakePauses;
@@ -79,8 +79,8 @@ describe('a proxy that watches for the loss of the primary', () => {
     lost = false;
     start(60_000);
     routed(old, 1n);
-    // Wait for one successful probe. Until then, a failed probe does not start a hold, because the probe could simply
-    // be misconfigured.
+    // Wait until one probe has succeeded. Before the first success, a failed probe starts no hold, because the probe
+    // could simply be misconfigured.
     await eventually(() => asked.length > 0);
   });
   afterEach(async () => {
@@ -137,7 +137,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   for (const kind of ['gone', 'silent', 'rejects', 'read-only'] as const) {
-    it(`holds clients if the probe result is "${kind}", without waiting for open transactions`, async () => {
+    it(`holds clients if the probe result is "${kind}", and does not wait for open transactions`, async () => {
       findings.set(old, { kind, why: 'so it is' });
       await eventually(isHeld);
       assert.equal(pauses.orders[0]?.timeout, 'none');
@@ -154,7 +154,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
     await eventually(() => !isHeld());
-    // The successful probe has reset the count of unanswered probes. Connections are closed only after two in a row.
+    // Connections are closed only after two unanswered probes in a row. The successful probe has reset the count.
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
@@ -162,7 +162,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(cuts, []);
   });
 
-  it('closes the connections to the primary after the second unanswered probe, but not again after later ones', async () => {
+  it('closes the connections to the primary only once, after the second unanswered probe', async () => {
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     await asksAgain(4);
@@ -183,7 +183,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     assert.deepEqual(cuts, [old]);
     routed(next, 3n);
     await asksAgain(1);
-    assert.deepEqual(cuts, [old], 'a new revision with the same address must not close connections');
+    assert.deepEqual(cuts, [old], 'connections must stay open if only the revision of the route changes');
   });
 
   it('closes the connections to the old primary if the new route comes during a probe', async () => {
@@ -196,7 +196,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   for (const reason of ['request:1', 'api'] as const) {
-    it(`keeps connections in a switchover, but closes them in a later failover (pause reason: ${reason})`, async () => {
+    it(`keeps connections open during a switchover, but closes them in a later unplanned failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
       // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second switchover
       // begins.
@@ -213,7 +213,7 @@ describe('a proxy that watches for the loss of the primary', () => {
         pauses.status.set({ ...pauses.status.value, reasons: [] });
         pause.set({ kind: 'running' });
         await eventually(() => asked.at(-1) === address);
-        assert.deepEqual(cuts, [], `the route with revision ${revision} must not close connections`);
+        assert.deepEqual(cuts, [], `connections must stay open in a switchover (revision ${revision})`);
       }
       routed(next, 4n);
       await eventually(() => asked.at(-1) === next);
@@ -247,7 +247,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(() => !isHeld());
   });
 
-  it('starts no hold while the primary accepts logins, even if etcd shows it as lost', async () => {
+  it('starts no hold while logins work, even if etcd shows the primary as lost', async () => {
     findings.set(old, { kind: 'accepts' });
     lost = true;
     watch.probeNow();
@@ -331,7 +331,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     const left = (pauses.orders[0]?.endsAt ?? 0) - performance.now();
     assert.ok(
       left <= 400 - 100 + 20,
-      `the hold lasts another ${left} ms, although ${performance.now() - begun} ms of hold-timeout (400 ms) have passed`,
+      `hold-timeout is 400 ms, and ${performance.now() - begun} ms have passed, but the hold lasts another ${left} ms`,
     );
   });
 
@@ -447,7 +447,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     });
   });
 
-  it('logs a failed login of the probe once, and again only if a login has worked in between', async () => {
+  it('logs repeated login failures of the probe only once, until a login succeeds', async () => {
     const trouble = 'password authentication failed for user "probe"';
     const refused: ProbeFinding = { kind: 'accepts', trouble };
     const told = (): readonly LogLine[] => log.of(events.probeError);
@@ -458,7 +458,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       [[old, trouble]],
     );
     assert.match(told()[0]?.msg ?? '', /probe-user.*probe-password/);
-    // These results do not show that the login works again.
+    // The probe results 'rejects' and 'gone' must not count as a successful login.
     for (const why of ['rejects', 'gone'] as const) {
       findings.set(old, { kind: why, why: 'restarting' });
       await asksAgain();

@@ -16,9 +16,9 @@ const held = (id: string | undefined): FoundLock => ({
 
 /**
  * A switchover takes the failover lock in etcd, and asks the cluster manager (such as Pacemaker) to move the primary.
- * If `pgcm failover` dies, a background task (the janitor) withdraws this move request. pgcm's predecessor,
- * pgsql-cluster-manager, stores no switchover id in the failover lock or in its move requests. A request without an id
- * is called "unnamed".
+ * If `pgcm failover` dies, a background task (the janitor) withdraws this move request. The lock and the request
+ * normally contain the id of the switchover. But pgsql-cluster-manager (the predecessor of pgcm) uses no ids. A request
+ * without an id is called "unnamed".
  */
 describe('the janitor, which withdraws move requests left behind by dead switchovers', () => {
   let manager: FakeManager;
@@ -91,7 +91,7 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
       looks >= before + 1,
       'an unnamed request must stay for at least one more check after the lock was released',
     );
-    // Now the lock holder has an id, so an unnamed request cannot belong to it and must be withdrawn.
+    // Now the lock holder has an id, so it did not send the unnamed request. The janitor must withdraw that request.
     owner = held('alive');
     manager.requests.push(UNNAMED);
     await eventually(() => manager.requests.length === 0);

@@ -57,7 +57,7 @@ describe('Latest', () => {
 });
 
 describe('anyChanged', () => {
-  it('wakes at the first change of any value, and removes all its listeners', async () => {
+  it('returns as soon as one of the values changes, and leaves no listeners behind', async () => {
     const [one, other] = [new Latest(1), new Latest('a')];
     const controller = new AbortController();
     const { signal } = controller;
@@ -75,7 +75,7 @@ describe('anyChanged', () => {
 });
 
 describe('WakeUp', () => {
-  it('a wake-up sent before a wait ends that wait at once, unless clear() was called in between', async () => {
+  it('after now(), the next wait returns at once, unless clear() was called in between', async () => {
     const { signal } = new AbortController();
     const wakeUp = new WakeUp();
     const waits = [

@@ -46,7 +46,7 @@ describe('the log', () => {
     assert.deepEqual([id, part], ['y', 'b']);
   });
 
-  it('puts the name of the cluster manager into the names of its events, and leaves other events alone', () => {
+  it('names cluster manager events after the cluster manager in use, and renames no other event', () => {
     const { lines, log } = capture('json');
     let manager: string | undefined;
     const named = managerLog(log, () => manager).with({ id: 'x' });

@@ -98,7 +98,7 @@ describe('the loop that runs PostgreSQL', () => {
 
   /**
    * A fake PostgreSQL. A call fails if `failures` contains an error for it. Each successful call makes the member a
-   * healthy standby again. The exception is a fast shutdown, because pg_rewind still has to follow.
+   * healthy standby again. Only a fast shutdown does not, because the member still needs pg_rewind afterwards.
    */
   function fakeServer(): Server {
     const does = (name: string): Promise<void> => {
@@ -166,7 +166,7 @@ describe('the loop that runs PostgreSQL', () => {
     await eventually(() => view === standby);
   });
 
-  it('as needed, the loop starts PostgreSQL, points it to the primary, stops it or promotes it', async () => {
+  it('the loop starts, stops and promotes PostgreSQL as needed, and makes it follow the primary', async () => {
     await becomes({ local: 'stopped' });
     await becomes({ stream: 'elsewhere' });
     await becomes({ local: 'remains' });
@@ -205,7 +205,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(!reports.slice(before).some((text) => text.includes('requested a switchover')));
   });
 
-  it('after a failure, the loop waits before the next attempt, even if changes in etcd wake it', async () => {
+  it('after a failure, the loop delays the next attempt, even if something changes in etcd', async () => {
     failures.set('copy pg01', new PgcmError('unavailable', 'the password is wrong'));
     view = { ...standby, local: 'empty' };
     const end = performance.now() + 500;

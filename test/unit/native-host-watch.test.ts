@@ -43,7 +43,7 @@ describe('watching the host of the primary', () => {
     assert.equal(watch.state, 'unknown');
   });
 
-  it('resets the state of the host to "unknown" when the watching process wakes from a freeze', async () => {
+  it('resets the state of the host to "unknown" after the local pgcm process was frozen', async () => {
     watch.watch({ host: '255.255.255.255', port });
     await eventually(() => watch.state === 'silent');
     const now = performance.now.bind(performance);

@@ -159,7 +159,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.deepEqual([state, timeline, isKnown], ['primary', 3, true]);
     });
 
-    it('after pgcm starts, an unresponsive PostgreSQL counts as a possible primary until hang-timeout expires', async () => {
+    it('if PostgreSQL has not answered since pgcm started, it counts as a possible primary until hang-timeout expires', async () => {
       host.role = silent;
       assert.equal(await host.decides(), 'starting');
       assert.equal((await host.look()).isKnown, false);
@@ -167,7 +167,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal((await host.look()).isKnown, true);
     });
 
-    it('a starting PostgreSQL does not count as unresponsive, however long it replays WAL', async () => {
+    it('PostgreSQL does not count as unresponsive while it starts, even if WAL replay takes a long time', async () => {
       host.role = silent;
       await host.look();
       assert.notEqual(host.observer.unansweredSince, undefined);
@@ -175,7 +175,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.deepEqual([(await host.look()).state, host.observer.unansweredSince], ['starting', undefined]);
     });
 
-    it('PostgreSQL counts as primary only while it runs on the timeline that the record names', async () => {
+    it('PostgreSQL counts as primary only while its timeline matches the timeline in the record', async () => {
       assert.equal(await host.decides(), 'primary');
       host.role = { kind: 'starting' };
       assert.equal(await host.decides(), 'starting');
@@ -183,7 +183,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'unconfirmed');
     });
 
-    it('a primary that cannot reach etcd keeps running while all promotable standbys stream from it', async () => {
+    it('a primary that cannot reach etcd keeps running as long as it streams WAL to all promotable standbys', async () => {
       assert.equal(await host.decides(), 'primary');
       assert.equal(host.observer.isSure, true);
       host.etcdHeard = false;
@@ -209,11 +209,11 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('the primary counts as lost if its host is unreachable, or if it reports that it has stepped down', async () => {
+    it('the primary counts as lost if its host is unreachable, or if its status report says that it has stepped down', async () => {
       host.host = 'silent';
       assert.equal(await host.decides(), 'lost');
       host.isAnswered = true;
-      assert.equal(await host.decides(), 'standby', 'the primary has answered through etcd');
+      assert.equal(await host.decides(), 'standby', 'a primary that answers through etcd is not lost');
       host.reports({ primaryOf: 0, state: 'unknown' });
       assert.equal(await host.decides(), 'standby');
       host.reports({});
@@ -230,7 +230,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'standby');
     });
 
-    it('a primary whose pgcm is down counts as lost only if its PostgreSQL is also down or frozen', async () => {
+    it('if pgcm is down on the primary, the primary counts as lost only if PostgreSQL is also down or frozen', async () => {
       host.tells({ reports: [] });
       assert.equal(await host.decides(), 'standby');
       host.role = { ...standby, receives: false };
@@ -253,7 +253,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'incomplete');
     });
 
-    it('promotable standbys try to take over one at a time, in name order', async () => {
+    it('promotable standbys at the same WAL position try to take over one at a time, in alphabetical order', async () => {
       host.writes({ ...record, entitled: new Map(['pg01', 'pg02', 'pg00'].map((name) => [name, 0x100n])) });
       const all = { ...blank, streams: true };
       host.tells({ reports: ['pg00', 'pg01'].map((name) => ({ ...all, name, state: 'standby' })) });
@@ -318,7 +318,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
     });
 
     // If the member had data before, an empty directory may just mean that the disk is not mounted.
-    it('an empty data directory is filled from a base backup only if it never held data of this cluster', async () => {
+    it('an empty data directory gets a base backup only if the directory never held data of this cluster', async () => {
       host.reports({});
       const lost = { systemIdentifier: '7', advice: 'mount it' };
       host.state = { kind: 'empty', lost };

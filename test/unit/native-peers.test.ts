@@ -10,15 +10,15 @@ const never = new AbortController().signal;
 
 /**
  * "The record" is the key in etcd that names the primary and the members that may be promoted. Each member remembers
- * the newest version that it has seen. By asking the others, a member can detect that the record in etcd is outdated,
- * for example after etcd was restored from a backup.
+ * the newest version of the record that it has seen. The record in etcd can be outdated, for example after etcd was
+ * restored from a backup. To detect this, a member asks the other members which version they remember.
  */
 describe('asking the other members for the newest record', () => {
   const address = parseAddress('10.0.0.1');
   const members = ['pg01', 'pg02'].map((name) => ({ name, host: name, address, port: 5432, api: '' }));
   const newer = { system: '7', timeline: 4, counter: 9 };
 
-  /** pg01 asks pg02, which needs `ms` to answer. */
+  /** pg01 asks pg02 for the newest record. pg02 answers after `ms()` milliseconds. */
   const peers = (ms: () => number, isRunning: () => boolean): Peers =>
     new Peers({
       ...{ member: 'pg01', members: () => members, isRunning, seen: () => undefined },

@@ -18,7 +18,8 @@ const record: Entitlement = {
 
 /**
  * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
- * member claims (reserves) a new timeline number in the record. Afterwards, it confirms the promotion there.
+ * member claims (reserves) a new timeline number in the record. After the promotion, the member writes to the record
+ * again, to confirm that it is the new primary.
  */
 describe('the promotion of a member', () => {
   let store: FakeEntitlements;
@@ -75,7 +76,7 @@ describe('the promotion of a member', () => {
     assert.match(postgres.names, /barrier/);
   });
 
-  it('a member is not promoted if the record is outdated, does not name this member, or cannot be written', async () => {
+  it('a member is not promoted if the record is outdated or cannot be written, or if the record does not list the member', async () => {
     seen = [{ system: '7', timeline: 4, counter: 6 }];
     await assert.rejects(promote(), /already seen counter 6.*: pgcm adopt/);
     seen = [];
@@ -95,7 +96,7 @@ describe('the promotion of a member', () => {
     assert.equal(postgres.names, '');
   });
 
-  it('if another member claims a timeline during the promotion, PostgreSQL is stopped before it acknowledges any commit', async () => {
+  it('if another member claims a timeline during the promotion, the local PostgreSQL stops before it acknowledges a commit', async () => {
     onPromote = () =>
       store.put({ ...store.record, counter: 9, claim: { member: 'pg03', timeline: 6 }, highest: 6 });
     await assert.rejects(promote(), /pg02 was not promoted to timeline 5.*now names pg03/);
@@ -104,7 +105,7 @@ describe('the promotion of a member', () => {
   });
 });
 
-describe('removing a member from the record of who may be promoted', () => {
+describe('removing a member from the list of promotable members in the record', () => {
   let store: FakeEntitlements;
   beforeEach(() => {
     store = new FakeEntitlements();
@@ -112,7 +113,7 @@ describe('removing a member from the record of who may be promoted', () => {
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('the record is rewritten even if the member is already gone, so that a delayed write cannot add the member again', async () => {
+  it('the record is rewritten even if it no longer lists the member, so that a delayed write cannot add the member again', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

@@ -70,7 +70,7 @@ describe('what a member knows from etcd', () => {
     assert.equal(shared.trusted?.counter, 6);
   });
 
-  it('a claim blocks other promotions for 2 s, and twice as long after each failed claim (at most 30 s)', () => {
+  it('a claim blocks other promotions for 2 s; each failed claim doubles this time, up to 30 s', () => {
     let highest = 3;
     const claim = (): void => {
       highest += 1;

@@ -21,7 +21,7 @@ it('a repaired standby is not repaired again just because it is slow to start st
   const look = (): string => check.look(standby, record, 'works', new AbortController().signal);
   await eventually(() => look() === 'differs');
 
-  // PostgreSQL is stopped for the repair.
+  // Simulate the repair. It stops PostgreSQL, and pgcm calls forget() whenever PostgreSQL is not running.
   check.forget();
   comparison = { kind: 'fits' };
   await stays(() => look() === 'fits', 1_500);

@@ -4,7 +4,7 @@ import { viewOf } from '../../src/cluster/native/topology.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { nextHealth, type ReplicaHealth } from '../../src/domain/replica-health.js';
 
-/** Decides whether the standby pg02 may serve read-only clients at the time `now`. Its lag is unknown. */
+/** Decides whether the standby pg02 may serve read-only clients at the time `now`. The lag of pg02 is unknown. */
 function healthAt(now: number, streams: boolean, before: ReplicaHealth): ReplicaHealth {
   const name = 'pg02';
   const address = parseAddress('10.0.0.2');

@@ -62,14 +62,14 @@ describe('the health checks for a load balancer', () => {
   let known: Knowledge;
   beforeEach(() => (known = new Knowledge()));
 
-  it('/primary succeeds on a node with quorum if the route, PostgreSQL and the cluster manager all show it as primary', () => {
+  it('/primary succeeds if the node has quorum and is the primary according to the route, PostgreSQL and the cluster manager', () => {
     isYes(known.answers().primary(), /10\.77\.0\.11, published with revision 7/);
     isYes(known.answers().readOnly(MEGABYTE), /primary at/);
     isNo(known.answers().replica(MEGABYTE), /not in recovery/);
     isNo(known.answers().sync(MEGABYTE), /not in recovery/);
   });
 
-  it('a running old primary fails the primary check if the route points to another node', () => {
+  it('/primary fails on an old primary that is still running, if the route points to another node', () => {
     known.published = leadsTo('10.77.0.12');
     isNo(known.answers().primary(), /points to 10\.77\.0\.12, not to 10\.77\.0\.11/);
     isNo(known.answers().readOnly(MEGABYTE), /points to 10\.77\.0\.12.*not a usable replica/);
@@ -88,12 +88,12 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().ready(), /no quorum/);
   });
 
-  it('a newly published primary passes the primary check even if the cluster manager shows no primary yet', () => {
+  it('/primary succeeds once the route points to this node, even if the cluster manager shows no primary yet', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'none', why: 'nobody is promoted' } };
     isYes(known.answers().primary(), /primary at/);
   });
 
-  it('after etcd confirms a promotion, /primary succeeds even if the cluster manager lags behind', () => {
+  it('after etcd confirms a promotion, /primary succeeds even if the cluster manager still shows the old primary', () => {
     known.look = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     known.isConfirmed = true;
     isYes(known.answers().primary(), /primary at/);
@@ -160,7 +160,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().sync(MEGABYTE), /the cluster manager reports the state unknown/);
   });
 
-  it('a node is ready if its PgBouncers answer and it knows which node is the primary', () => {
+  it('a node is ready if it knows the address of the primary and its PgBouncers answer', () => {
     known.become('pg03');
     isYes(known.answers().ready(), /10\.77\.0\.11/);
     known.bouncerNews = { kind: 'asked', problems: ['PgBouncer at /run/a: nothing listens there'] };

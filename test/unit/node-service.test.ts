@@ -235,8 +235,8 @@ describe('supervise as the server of the failover API', () => {
     await node.unmigrate(undefined, never);
   });
 
-  // `pgcm failover` can die before it has made the old primary a standby. Then supervise on the old primary does this
-  // itself, so it must remember the switchover. See orphan-rejoin.test.ts.
+  // `pgcm failover` can die before it has restarted the old primary as a standby. Then `pgcm supervise` on the old
+  // primary does the restart. For this, supervise must remember the switchover. See orphan-rejoin.test.ts.
   it('remembers the switchover that asks for a checkpoint, but only if that switchover holds the lock', async () => {
     check.owner = { ...mandate, switchover: 'another' };
     await assert.rejects(node.checkpoint(mandate, never), isCode('lock-lost'));
@@ -246,7 +246,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(prepared, [mandate]);
   });
 
-  it('remembers the switchover that asks to move the primary, in case it skipped the checkpoint', async () => {
+  it('also remembers a switchover at its move request, because a switchover can skip the checkpoint', async () => {
     check.owner = { ...mandate, switchover: 'another' };
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
     assert.deepEqual(prepared, []);
@@ -264,7 +264,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(demotions, 1, 'only the primary should expect a demotion');
   });
 
-  it('rechecks the lock before moving the primary if the last check is over a second old', async () => {
+  it('if the last check of the lock is more than 1 s old, checks the lock again before moving the primary', async () => {
     check.slow = 1_050;
     check.meanwhile = () => (check.owner = { ...mandate, switchover: 'another' });
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
@@ -297,7 +297,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(manager.moved, ['pg02']);
   });
 
-  it('migrate: uses the cached topology on the primary, but queries the cluster manager on other nodes', async () => {
+  it('migrate: the primary uses its cached topology, but other nodes query the cluster manager', async () => {
     recent = healthyTopology();
     await node.migrate(undefined, mandate, never);
     assert.equal(manager.looks, 0);
@@ -306,7 +306,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(manager.looks, 1);
   });
 
-  it('asks the cluster manager again before it refuses a move, because the cached topology may be outdated', async () => {
+  it('asks the cluster manager again before refusing a move, because the cached topology may be outdated', async () => {
     const before = healthyTopology();
     const pg03 = [sender('pg03')];
     postgres.found = { ...postgres.found, senders: pg03 };
@@ -348,7 +348,7 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(kept, []);
   });
 
-  it('pauses PgBouncer directly if no proxy runs, and resumes it even if a proxy has started since', async () => {
+  it('pauses PgBouncer directly if no proxy runs, and ends this pause even if a proxy has started in the meantime', async () => {
     proxyRuns = false;
     await node.pause(order, mandate, never);
     keeper.paused = true;
@@ -378,7 +378,7 @@ describe('supervise as the server of the failover API', () => {
     assert.match(less.problems.join(), /crm_mon: killed/);
   });
 
-  it('batches all inspect() calls that arrive during an inspection into one follow-up inspection', async () => {
+  it('if inspect() calls arrive during an inspection, answers them all with one more inspection', async () => {
     const { inspect } = postgres;
     let [asked, atOnce, most] = [0, 0, 0];
     postgres.inspect = async () => {
@@ -419,7 +419,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(waited, 0);
   });
 
-  it('probe: if the caller passes a wait time, a standby answers after its promotion', async () => {
+  it('probe: if the caller passes a wait time, a standby delays its answer until it has been promoted', async () => {
     postgres.found = { ...postgres.found, inRecovery: true };
     assert.equal((await node.probe(700, never)).timeline, 9);
     assert.equal(waited, 700);

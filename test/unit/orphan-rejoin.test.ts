@@ -133,7 +133,7 @@ describe('automatic rejoin of the old primary after `pgcm failover` has died', (
     await eventually(() => rejoined.join() === 'pg03');
   });
 
-  it('does not happen on a standby, even if PostgreSQL stops later', async () => {
+  it('does not happen if this node already runs as a standby, even if its PostgreSQL stops later', async () => {
     state = 'standby';
     orphan.serves({ switchover: 'dead' });
     await nothingHappens();

@@ -128,7 +128,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-describe('the outcome and exit status of a failover', () => {
+describe('the outcome and exit status of `pgcm failover`', () => {
   for (const { what, result, move, paused, writable, interrupted, status, says } of cases) {
     it(`exit status ${status}: ${what}`, () => {
       const outcome = outcomeOf(

@@ -19,7 +19,7 @@ const wrong = async (more: string): Promise<string> => {
   return problem.replace('FILE:1: output: "haproxy": ', '');
 };
 
-describe('an [[output]] of the TOML file', () => {
+describe('an [[output]] block in the TOML config file', () => {
   it('has default values for its optional keys', async () => {
     const { config } = await load({ toml: BLOCK });
     assert.deepEqual(config.output, [
@@ -36,7 +36,7 @@ describe('an [[output]] of the TOML file', () => {
     ]);
   });
 
-  it('can be read back unchanged from the output of show-config', async () => {
+  it('is unchanged after show-config prints it and pgcm parses it again', async () => {
     const full = `${BLOCK}owner = "root:haproxy"
 mode = "0640"
 check = ["/usr/sbin/haproxy", "-c", "-f", "{file}"]

@@ -108,7 +108,7 @@ describe('the updater of a proxy output', () => {
     assert.equal(log.of(events.outputError).length, 0);
   });
 
-  it('logs an error if the output still uses its old template because the new template is invalid', async () => {
+  it('logs an error if a new template is invalid and the old template stays in use', async () => {
     output.staleTemplate = 'template:1:1: why';
     states.set(failing(route(FIRST, 1n)));
     await eventually(() => log.of(events.templateError).length === 1);

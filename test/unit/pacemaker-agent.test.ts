@@ -63,7 +63,7 @@ describe('the PostgreSQL resource agent on the local node', () => {
     assert.deepEqual(commands, [cleanup, cleanup]);
   });
 
-  it('if a rejoin cannot remove the lock file, it suggests an rm command and leaves Pacemaker alone', async () => {
+  it('if a rejoin cannot remove the lock file, pgcm suggests an rm command and changes nothing in Pacemaker', async () => {
     parameters['tmpdir'] = join(folder, 'a-file');
     writeFileSync(join(folder, 'a-file'), '');
     await assert.rejects(

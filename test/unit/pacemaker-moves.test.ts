@@ -12,15 +12,15 @@ const first = '3e0ab1de-7d4c-4e4f-8e0b-000000000001';
 const second = '3e0ab1de-7d4c-4e4f-8e0b-000000000002';
 
 /**
- * Location constraints as Pacemaker 2.1.5 prints them. An administrator created four: one bans a node, and three prefer
- * a node (one of these has expired). pgcm created the fifth.
+ * Five location constraints, as Pacemaker 2.1.5 prints them. pgcm created one. An administrator created the other four:
+ * one ban and three preferences for a node. One of the preferences has expired.
  */
 const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-constraints.xml'), 'utf8');
 
 /** Simulates how cibadmin reads and changes the constraints in Pacemaker's configuration (CIB). */
 class FakeCib implements MoveTools {
   readonly elements = new Map<string, string>();
-  /** The number of reads that still show a deleted constraint. */
+  /** How many more reads will show a constraint after it was deleted. */
   lateLooks = 0;
   readonly deleted: string[] = [];
 
@@ -81,7 +81,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     await assert.rejects(moves.ask('pg03', first, never), (e) => hasCode(e, 'conflict'));
   });
 
-  it('removes the constraint of one switchover or all switchovers, and keeps those of an administrator', async () => {
+  it('removes the constraints of one switchover or of all switchovers, but never the constraints of an administrator', async () => {
     const cib = new FakeCib();
     for (const [xml] of operators.matchAll(/<rsc_location [^>]*\/>|<rsc_location [\s\S]*?<\/rsc_location>/g))
       cib.elements.set(idOf(xml), xml);
@@ -155,7 +155,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
   });
 });
 
-describe('the parser for constraints of Pacemaker', () => {
+describe('the parser for Pacemaker constraints', () => {
   it('reads constraints of an administrator, with rules and end dates', () => {
     const read = parseConstraints(operators).map((c) => [c.id, c.resources, c.preferences]);
     const end = (text: string): number => Date.parse(text);

@@ -99,7 +99,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.match(found.wayOut, /stonith_admin --confirm pg03/);
   });
 
-  it('a failed action is reported, and the advice mentions PGSQL.lock if the agent uses this file', () => {
+  it('a failed action is reported; if the agent uses PGSQL.lock, the advice mentions this file', () => {
     const found = only({ mon: fixture('crm_mon', 'moved.xml') });
     assert.equal(found.kind, 'failed-action');
     assert.equal(found.text, 'monitor of pgsql failed on pg03 at 2026-11-21 13:05:54Z: not running');
@@ -161,8 +161,11 @@ describe('obstacles to a switchover in Pacemaker', () => {
   });
 
   it('only constraints that could prevent a move of the primary are reported', () => {
-    // None of these pins the primary: "a" has a finite score, "b" and "e" are for other resources, "c" names no role,
-    // and "d" only keeps PostgreSQL off a quorum-only node.
+    // None of these constraints prevents a move of the primary:
+    // - "a" has a finite score.
+    // - "b" and "e" are for other resources.
+    // - "c" names no role.
+    // - "d" bans PostgreSQL from a node that exists only for quorum.
     const harmless = [
       'id="a" rsc="msPostgresql" role="Promoted" node="pg01" score="100"',
       'id="b" rsc="other" role="Promoted" node="pg01" score="INFINITY"',
@@ -184,7 +187,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       'id="d" rsc="msPostgresql" role="Promoted" node="arbiter" score="-INFINITY"',
       'id="cli-ban-msPostgresql-on-arbiter" rsc="msPostgresql" node="arbiter" score="-INFINITY"',
       'id="f" rsc-pattern="!^other" role="Promoted" node="pg01" score="INFINITY"',
-      // JavaScript cannot parse this regular expression, so pgcm assumes that it matches.
+      // JavaScript cannot parse this regular expression, so pgcm assumes that it matches the PostgreSQL resource.
       'id="e" rsc-pattern="[[" role="Promoted" node="pg01" score="INFINITY"',
     ];
     for (const one of holding)

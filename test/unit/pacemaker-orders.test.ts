@@ -78,7 +78,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('pgcm sends no answer if it exits during an action, because Pacemaker would count an error as a resource failure', async () => {
+  it('if pgcm exits during an action, it sends no answer, because Pacemaker would treat an error answer as a resource failure', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);
@@ -110,7 +110,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
   });
 
-  it('after a failed pg_rewind, rebuild=no protects an intact data directory, but a half-rewound one is still rebuilt', async () => {
+  it('with rebuild=no, a failed pg_rewind leads to a new base backup only if pg_rewind has already changed the data', async () => {
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },

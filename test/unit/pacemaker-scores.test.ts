@@ -33,7 +33,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score(primary, { member: 'pg01' }), 1_003);
     assert.equal(score(primary), '-INFINITY');
     assert.equal(score({ ...primary, timeline: 4 }, { member: 'pg01' }), '-INFINITY');
-    // Without a record, no other member can be promoted. So the score of the primary does not change.
+    // If etcd has no record, no other member can be promoted. So the primary keeps its score (rate() returns no score).
     assert.equal(score(primary, { record: undefined }), undefined);
   });
 
@@ -86,7 +86,7 @@ describe('the initial record, which a new cluster writes to etcd', () => {
     assert.match(why ?? '', /different clusters: pg01 7, pg02 8/);
   });
 
-  it('is not written if the option cluster-members omits a member, which might have newer commits', async () => {
+  it('is not written if cluster-members omits a member, because that member might have newer commits', async () => {
     const { why, entitled } = await create({ pg02: {}, pg03: {} }, 'pg02', 3);
     assert.deepEqual(entitled, []);
     assert.match(why ?? '', /cluster-members on pg02 lists 2 members.* clone-max of the resource is 3/);

@@ -27,7 +27,7 @@ async function configWith(flags: Partial<Record<OptionName, string>>): Promise<C
   return config;
 }
 
-/** A config that remembers which options were read. */
+/** Wraps `config`, and records in `read` which options were read. */
 function watched(config: Config): { readonly config: Config; readonly read: Set<string> } {
   const read = new Set<string>();
   const proxy = new Proxy(config, {
@@ -142,7 +142,7 @@ describe('every option has an effect', () => {
   }
 });
 
-/** These options are read while the configuration is loaded, or are obsolete and have no effect. */
+/** The test skips these options. Each one is either read by the configuration loader, or is obsolete. */
 const readElsewhere = new Set([
   'config-file',
   'log-format',

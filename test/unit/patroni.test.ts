@@ -54,7 +54,7 @@ describe('Patroni', () => {
   });
 
   for (const version of [3, 4] as const) {
-    it(`version ${version}: one URL is enough to find all members, and the system identifier and timeline of the primary`, async () => {
+    it(`version ${version}: from one URL, finds all members, the system identifier and the timeline of the primary`, async () => {
       fake.version = version;
       const view = await manager.look(never);
       const { primary, members, data, asyncTargets, replacedWithin } = view.topology;
@@ -83,7 +83,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('does not report an unreachable leader as gone, because the host running pgcm may be the one that is cut off', async () => {
+  it('does not report an unreachable leader as gone, because the host of pgcm itself may be cut off', async () => {
     await following(async (attempts) => {
       await eventually(() => primaryIn(attempts.at(-1)) === 'pg01');
       fake.member('pg01').isSilent = true;
@@ -94,7 +94,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('ignores an old primary that was frozen during a failover and still reports that it is the leader', async () => {
+  it('ignores an old primary that missed a failover and still claims to be the leader', async () => {
     fake.promote('pg02');
     Object.assign(fake.member('pg01'), { leads: true, timeline: 1 });
     assert.deepEqual((await manager.look(never)).topology.primary, { kind: 'one', name: 'pg02' });
@@ -149,7 +149,7 @@ describe('Patroni', () => {
       await manager.look(never);
     });
 
-    it('two concurrent switchover() calls send the leader only one request, scheduled for now', async () => {
+    it('two concurrent switchover() calls send only one request to the leader; the start time is now', async () => {
       const before = Date.now();
       await Promise.all([manager.switchover('pg02', id, never), manager.switchover('pg02', id, never)]);
       const [request, ...others] = fake.changes;
@@ -219,7 +219,7 @@ describe('Patroni', () => {
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
-        // `other` simulates a second or restarted `pgcm supervise`, which does not know about the request.
+        // `other` simulates a second or restarted `pgcm supervise`. It does not know that a switchover was requested.
         other = Patroni.create(fake.config(), new FakeLog());
         end = undefined;
         fake.onSwitchover = () => new Promise((resolve) => (end = resolve));
@@ -231,7 +231,7 @@ describe('Patroni', () => {
         await eventually(() => end !== undefined);
       });
 
-      /** Cancels the switchover, and checks that the call returns only after `event`. */
+      /** Checks that cancelSwitchover() does not return until `event` has run. */
       const withdrawnAfter = async (event: () => void): Promise<void> => {
         let isDone = false;
         const done = other.cancelSwitchover(id, never).then(() => (isDone = true));
@@ -276,7 +276,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('rejects localhost as the address of a member; sends no password over http if all patroni-urls use https', async () => {
+  it('rejects localhost as a member address; if all patroni-urls use https, never sends the password over http', async () => {
     fake.member('pg02').host = 'localhost';
     const view = await manager.look(never);
     assert.throws(() => addressOf(view, 'pg02'), /localhost has only the address .*write an IP address/);

@@ -19,7 +19,7 @@ function leading(host: string): readonly BouncerDatabase[] {
   return [{ name: 'app', host, port: 5432, paused: false }];
 }
 
-test('an unknown primary address does not match a database that uses a unix socket', () => {
+test('if the address of the primary is unknown, a database on a unix socket does not count as pointing to the primary', () => {
   const local = { name: 'local', host: undefined, port: 5432, paused: false };
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
@@ -97,8 +97,7 @@ describe('the pause manager', () => {
   it('at startup, ends a pause left behind by the previous pgcm process', async () => {
     life.abort();
     await running;
-    // This is the state after pgcm was killed with SIGKILL: PgBouncer stays paused although the connection that paused
-    // it is gone.
+    // Simulate that pgcm was killed with SIGKILL. Its admin connection has closed, but PgBouncer stays paused.
     for (const bouncer of bouncers) bouncer.paused = true;
     live();
     await eventually(() => paused().every((p) => !p));
@@ -112,12 +111,12 @@ describe('the pause manager', () => {
     bouncers[0].stop();
     live();
     await eventually(() => log.of(events.pgbouncerError).length > 0);
-    // The test calls thaw() and not start(), because a restarted PgBouncer would not be paused any more.
+    // thaw() makes the fake PgBouncer reachable again, and keeps it paused. start() would end the pause.
     bouncers[0].thaw();
     await eventually(() => paused().every((p) => !p));
   });
 
-  it('ends its pause before it stops', async () => {
+  it('resumes every PgBouncer when it shuts down', async () => {
     await pause(1_000, 'never');
     life.abort();
     await running;
@@ -185,7 +184,7 @@ describe('the pause manager', () => {
     await eventually(async () => (await loginRetry()) === '15');
   });
 
-  it('does not restore server_login_retry during the next pause', async () => {
+  it('keeps server_login_retry short if a new pause begins soon after a resume', async () => {
     await pause(1_000, 10_000);
     await pauses.resume(undefined, 1_000, never);
     await pauses.resume(undefined, 1_000, never);
@@ -263,7 +262,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause if the only database entry that points to the new primary is hard-coded', async () => {
+  it('keeps the pause if only a hard-coded database entry points to the new primary', async () => {
     const fixed = { name: 'pg02_direct', host: target, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -274,7 +273,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [true, true]);
   });
 
-  it('resumes an idle PgBouncer that lists no databases because its only entry is *', async () => {
+  it('resumes a PgBouncer even if SHOW DATABASES is empty (an idle PgBouncer with only the wildcard entry *)', async () => {
     for (const bouncer of bouncers) {
       bouncer.file = () => [];
       await bouncer.reload(never);
@@ -348,7 +347,7 @@ describe('the pause manager', () => {
   });
 
   for (const which of ['all', ['app']] as const) {
-    it(`pauses a PgBouncer again after it has restarted during a pause (paused databases: ${String(which)})`, async () => {
+    it(`if a PgBouncer restarts during a pause, pauses that PgBouncer again (paused databases: ${String(which)})`, async () => {
       scope = which;
       await hold('request:a');
       bouncers[1].stop();
@@ -360,7 +359,7 @@ describe('the pause manager', () => {
     });
   }
 
-  it('warns once about a pause by another program, and pauses PgBouncer again when that program resumes it', async () => {
+  it('warns once if another program has paused PgBouncer; if that program sends RESUME, pauses PgBouncer again', async () => {
     scope = ['app'];
     // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
     await bouncers[0].pause('all', never);
@@ -430,7 +429,7 @@ describe('the pause manager', () => {
         assert.deepEqual(
           [told(), bouncers[0].count('RESUME')],
           [1, 1],
-          'the error must be logged once, and the only RESUME must be the one at the start of the daemon',
+          'the error must be logged once, and RESUME must be sent only once, at startup',
         );
         bouncers[1].openTransactions = 1;
         bouncers[1].start();
@@ -463,13 +462,13 @@ describe('the pause manager', () => {
       assert.deepEqual(paused(), [false, false]);
     });
 
-    it('ends at once on the running PgBouncer, and on the unreachable PgBouncer when it answers again', async () => {
+    it('when it ends, the running PgBouncer resumes at once, and an unreachable PgBouncer resumes when it is back', async () => {
       await holdNow();
       bouncers[1].stop();
       assert.equal(await release(), 'running');
       assert.deepEqual([pauses.paused, pauses.status.value.reasons], [false, []]);
       await stays(() => !bouncers[0].paused, 200);
-      // The test calls thaw() and not start(), because this PgBouncer was only unreachable and is still paused.
+      // This PgBouncer was only unreachable, so it is still paused. thaw() keeps that pause, but start() would end it.
       assert.equal(bouncers[1].paused, true);
       bouncers[1].thaw();
       await eventually(() => !bouncers[1].paused);
@@ -505,7 +504,7 @@ describe('the pause manager', () => {
     });
   });
 
-  it('leaves one PgBouncer resumed even if RESUME fails on the other', async () => {
+  it('resumes the first PgBouncer even if RESUME fails on the second PgBouncer', async () => {
     await pause(1_000, 'never');
     bouncers[1].stop();
     await assert.rejects(pauses.resume(undefined, 1_000, never), (error) => hasCode(error, 'unavailable'));

@@ -61,7 +61,7 @@ test('if Patroni does not answer or cannot reach etcd, neither the primary nor t
   }
 });
 
-test('in a native cluster, a member counts as primary only if the entitlement record and the member agree', () => {
+test('in a native cluster, a member counts as primary only if both its own report and the entitlement record say so', () => {
   const response = (...values: readonly object[]): object => ({
     response_range: {
       kvs: values.map((one) => ({ value: Buffer.from(JSON.stringify(one)).toString('base64') })),

@@ -95,7 +95,7 @@ describe('the PostgreSQL monitor', () => {
     await eventually(() => postgres.asked > asked + 1);
   }
 
-  it('remembers the system identifier and the data directory while PostgreSQL is down, and forgets the lag', async () => {
+  it('while PostgreSQL is down, remembers the system identifier and the data directory, but not the lag', async () => {
     const never = new AbortController().signal;
     await assert.rejects(watch.dataDirectory(never), /set postgres-data-dir/);
     await becomes(standby(1));
@@ -209,7 +209,7 @@ describe('the PostgreSQL monitor', () => {
     assert.equal(await interrupted, 'aborted');
   });
 
-  it('skips the full probe while the server remains a standby', async () => {
+  it('calls only state(), and not probe(), while PostgreSQL remains a standby', async () => {
     await becomes(standby(1));
     const { probed } = postgres;
     await becomes(standby(1));
@@ -235,8 +235,8 @@ describe('the PostgreSQL monitor', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // The tolerance is 4 ms. The answer may come 1 ms early, which shortens the sleep by 2 ms. The sleep timer may also
-    // fire 1 ms early.
+    // A timer may fire 1 ms early, so the tolerance is 4 ms: 1 ms for the timer in state(), 2 ms because the sleep is
+    // twice as long as that call, and 1 ms for the timer of the sleep.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,

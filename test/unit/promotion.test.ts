@@ -16,7 +16,7 @@ function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
 }
 
 describe('the wait for the new primary', () => {
-  it('skips the final probe if the target was writable just before its address was published', async () => {
+  it('does not probe the target again if it accepted writes just before its address was published', async () => {
     const cluster = new FakeCluster();
     publishedLate(cluster, () => cluster.faults.set('probe pg02', hang));
     const { status, message } = await run(cluster);

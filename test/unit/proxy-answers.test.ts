@@ -74,7 +74,7 @@ describe('the health checks of a proxy', () => {
     await says(primary, true, /clients are paused \(reason: request:S1\)$/);
   });
 
-  it('fail while the proxy cannot point PgBouncer to a new primary, and say why', async () => {
+  it('fail with a reason while the proxy cannot point PgBouncer to a new primary', async () => {
     routes.put(FIRST);
     await says(primary, true, /\(revision 1\)$/);
     config.failure = new PgcmError('unavailable', 'the disk is full');

@@ -20,9 +20,11 @@ const OLD = '10.0.0.1';
 const NEW = '10.0.0.2';
 
 /**
- * A switchover writes a pause request to etcd. Later, it changes the phase of the request to `release`. This "release"
- * tells the proxy to resume its clients once the new route (the address of the primary) is "verified": every PgBouncer
- * of the proxy uses it. The request vanishes from etcd if `pgcm failover` dies.
+ * Terms in these tests:
+ * - The route: the address of the primary. A route is "verified" when every PgBouncer of the proxy uses that address.
+ * - The request: a pause request that `pgcm failover` writes to etcd. The request vanishes if `pgcm failover` dies.
+ * - The release: `pgcm failover` changes the phase of the request to `release`. The proxy then resumes its clients as
+ *   soon as the new route is verified.
  */
 describe('a proxy during a switchover', () => {
   let routes: FakeRoutes;
@@ -210,7 +212,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(log.of(events.pauseRequestVanished).length, 1);
   });
 
-  it('if the request vanishes and the proxy cannot test the primary for writes, stays paused until the pause expires', async () => {
+  it('without a probe that tests the primary for writes, stays paused until the pause expires, even if the request vanishes', async () => {
     await started();
     requests.put(request({ duration: 300 }));
     await acknowledged();
@@ -243,13 +245,13 @@ describe('a proxy during a switchover', () => {
     assert.equal(
       bouncer.count('RESUME'),
       1,
-      'the only RESUME must be the one at startup, which ends any pause left by an earlier proxy process',
+      'the proxy must send RESUME only once: at startup, to end any pause left by an earlier process',
     );
     requests.put(request({ id: 'b', phase: 'abort' }));
     await eventually(() => !bouncer.paused);
   });
 
-  it('if it starts during a switchover, pauses its clients before it registers in etcd', async () => {
+  it('when started during a switchover, first pauses its clients, and then registers in etcd', async () => {
     requests.put(request());
     start();
     await eventually(() => written.length > 0);
@@ -258,7 +260,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(bouncer.count('RESUME'), 0);
   });
 
-  it('if it starts after the release, stays paused until the new route is verified', async () => {
+  it('when started after the release, stays paused until the new route is verified', async () => {
     bouncer.paused = true;
     requests.put(request({ phase: 'release', release: first + 1n }));
     start();
@@ -283,7 +285,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(
       written.length,
       0,
-      'the proxy must not register before it has read from etcd whether there is a pause request',
+      'the proxy must not register until it has checked etcd for a pause request',
     );
   });
 

@@ -21,8 +21,8 @@ const SECOND = '10.0.0.2';
 const THIRD = '10.0.0.3';
 
 /**
- * Tests how the proxy configures PgBouncer from the route (the address of the primary) and the topology (the members
- * and their roles). `pgcm supervise` publishes both in etcd.
+ * `pgcm supervise` publishes two values in etcd: the route (the address of the primary) and the topology (the members
+ * and their roles). These tests check how the proxy configures PgBouncer from both values.
  */
 describe('the proxy', () => {
   let routes: FakeRoutes;
@@ -112,7 +112,7 @@ describe('the proxy', () => {
     await eventually(() => reloads().join() === '2,2');
     assert.equal(config.replicas, 'pg02 pg03');
     assert.equal(proxy.verified.value, verified);
-    // A small lag or another timeline does not change the file.
+    // Neither a small lag nor a new timeline changes the config file.
     const members = views.topology.members.map((member) => ({ ...member, lag: member.lag && 1_048_576 }));
     views.topology = { ...views.topology, members, timeline: 9 };
     const looks = bouncers[0]?.count('SHOW DATABASES') ?? 0;
@@ -137,8 +137,8 @@ describe('the proxy', () => {
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // Only the list of standbys changes. The proxy cannot tell from SHOW DATABASES that this RELOAD failed, because it
-    // checks only the databases that should point to the primary.
+    // The list of standbys changes, and the RELOAD hangs. After its restart, the proxy cannot notice the missed RELOAD:
+    // in SHOW DATABASES, the proxy checks only the databases that should point to the primary, and these are correct.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -166,7 +166,7 @@ describe('the proxy', () => {
     const looks = bouncer.count('SHOW DATABASES');
     await eventually(() => bouncer.count('SHOW DATABASES') > looks + 3);
     assert.equal(log.of(events.routeApplied).length, 1);
-    // Another program reloads this PgBouncer with another file.
+    // Simulate that another program makes this PgBouncer load a config file with a wrong address.
     bouncer.file = () => [{ name: 'app', host: THIRD, port: 5432, paused: false }];
     await bouncer.reload(new AbortController().signal);
     bouncer.file = config.read;
@@ -249,7 +249,7 @@ describe('the proxy', () => {
     assert.equal(log.of(events.routeError).length, 1);
     config.failure = undefined;
     routes.put(SECOND);
-    // One iteration of the event loop is enough for the fakes, but not for the retry delay.
+    // Wait for one iteration of the event loop. That is enough to write the fake file, but no retry is due so soon.
     await new Promise(setImmediate);
     assert.deepEqual(config.writes, [SECOND]);
     await applied(SECOND);
@@ -294,8 +294,8 @@ describe('the proxy', () => {
     start();
     await applied(SECOND);
     routes.tell({ kind: 'route', route: { address: parseAddress(FIRST), revision: 1n }, restored: true });
-    // After the restore, etcd uses lower revisions. If the proxy kept its higher revision, the proxy would ignore the
-    // next route.
+    // After the restore, etcd uses lower revisions. So the proxy resets the revision of its route to 0. Otherwise, the
+    // proxy would ignore the next route as outdated.
     await eventually(() => proxy.verified.value?.route.revision === 0n);
     assert.equal(proxy.verified.value?.route.address, SECOND);
     assert.match(
@@ -307,7 +307,7 @@ describe('the proxy', () => {
     assert.deepEqual(config.writes, [SECOND, THIRD]);
   });
 
-  it('after a restore of etcd, applies the route if supervise has already published it again', async () => {
+  it('after a restore of etcd, applies the route from etcd once the topology names the same primary', async () => {
     const [old, next] = [topologyOf('pg01'), topologyOf('pg02', { timeline: 2 })];
     const addresses = [old, next].map(({ members, primary }) => addressIn(members, primary.name));
     const [first = '', second = ''] = addresses;
@@ -375,7 +375,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     assert.match(findMismatch([], leads({ app: FIRST }), FIRST) ?? '', /no database app/);
   });
 
-  it('requires that databases created from the wildcard entry * point to the host of that entry', () => {
+  it('a database created from the wildcard entry * must point to the host of that entry', () => {
     assert.equal(findMismatch([], leads({}, FIRST), FIRST), undefined);
     assert.equal(
       findMismatch([database('x', FIRST), database('report', SECOND)], leads({}, FIRST), FIRST),
@@ -387,7 +387,7 @@ describe('the comparison of a PgBouncer with its config file', () => {
     );
   });
 
-  it('requires at least one database to point to the primary if the databases are defined in an %include file', () => {
+  it('if an %include file defines the databases, at least one database must point to the primary', () => {
     assert.equal(findMismatch([database('x', `${SECOND},${FIRST}`)], leads({}), FIRST), undefined);
     assert.match(findMismatch([database('x', SECOND)], leads({}), FIRST) ?? '', /none of its databases/);
   });

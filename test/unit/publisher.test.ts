@@ -12,10 +12,11 @@ import { eventually, stays } from '../support/eventually.js';
 
 /**
  * What the words in these tests mean:
- * - The route: the address of the primary in etcd. To publish a promotion is to point the route to the promoted node.
+ * - The route: the address of the primary in etcd.
+ * - To publish a promotion: to set the route to the address of the promoted node.
  * - A view: one answer of the cluster manager (Pacemaker, Patroni or pgcm itself), with the state of all members.
- * - The entitlement record: a key in etcd that exists only in a native cluster or with pgcm's own resource agent. It
- *   confirms a promotion by naming the new primary.
+ * - The entitlement record: a key in etcd. A promotion is "confirmed" when this record names the new primary. The
+ *   record exists only in a native cluster, or with pgcm's own resource agent.
  */
 describe('the publisher of the route', () => {
   let manager: PolledManager;
@@ -191,7 +192,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('does not wait for a new view to publish a promotion that the entitlement record confirms', async () => {
+  it('publishes a confirmed promotion without waiting for a new view', async () => {
     pollInterval = 600_000;
     record.exists = true;
     record.claimedByUs = true;
@@ -242,7 +243,7 @@ describe('the publisher of the route', () => {
     );
   });
 
-  it('publishes a confirmed promotion only if it has also seen the local PostgreSQL being promoted', async () => {
+  it('does not publish a confirmed promotion if pgcm has not seen the local PostgreSQL become the primary', async () => {
     routes.put('10.77.0.11');
     record = { exists: true, claimedByUs: false, confirmsUs: true };
     start('pg02');
@@ -270,8 +271,8 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks >= 1);
     const { looks } = manager;
     assert.ok(!publisher.expectPromotion());
-    // One extra view is expected, because the first read of the route triggers it. Fast polling would cause four views
-    // per second.
+    // Allow one extra view: the publisher requests a view when it first reads the route. Fast polling would request
+    // four views per second.
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
@@ -297,8 +298,8 @@ describe('the publisher of the route', () => {
     role.promotedSince = monotonic();
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
-    // The primary moved from pg01 to pg02. The cluster manager does not show that yet, and PostgreSQL on pg01 has not
-    // been checked since the move.
+    // The primary has moved from pg01 to pg02, but the cluster manager does not show the move yet. pgcm on pg01 has not
+    // checked its PostgreSQL since the move, so it still believes that pg01 was just promoted.
     const members = [member('pg01'), member('pg02'), member('pg03')];
     manager.topology = { quorum: true, primary: { kind: 'none', why: 'nobody' }, members };
     routes.put('10.77.0.12');
@@ -307,12 +308,12 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('notices a newer write by another process, even if its own write is acknowledged late', async () => {
+  it('notices that another process has overwritten the route, even if etcd acknowledges the earlier write late', async () => {
     const publish = routes.publish.bind(routes);
     routes.publish = async (address, expected) => {
       routes.publish = publish;
       const outcome = await publish(address, expected);
-      // Another process overwrites the route. The watch reports that before etcd acknowledges the publisher's write.
+      // Another process overwrites the route. The publisher sees this change before etcd acknowledges its own write.
       routes.put('10.77.0.13');
       return outcome;
     };
@@ -321,7 +322,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.11');
   });
 
-  it('asks for another view at once if hurry() was called while it waited for a view', async () => {
+  it('if hurry() is called during a request for a view, requests another view right afterwards', async () => {
     pollInterval = 600_000;
     const look = manager.see.bind(manager);
     start('pg02');

@@ -165,7 +165,7 @@ describe('records', () => {
     ['a duration that is not a number', { ...json, duration_ms: 'long' }, /"duration_ms": /],
     ['more than 4096 bytes', 'x'.repeat(5_000), /it has 5000 bytes, but only 4096 are allowed$/],
   ] as const) {
-    it(`are refused with a reason: ${what}`, () => {
+    it(`are refused with an explanation if they are invalid: ${what}`, () => {
       const text = refusal(pauseRequest as never, value);
       assert.match(text, /^"\/key" is not a valid pause request: /);
       assert.match(text, why);

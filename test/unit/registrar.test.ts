@@ -95,7 +95,7 @@ describe('the registration of a proxy', () => {
     await eventually(() => error() === '');
   });
 
-  it('publishes a route change during a short pause together with the end of the pause', async () => {
+  it('if the route changes during a short pause, publishes the new route and the end of the pause in one write', async () => {
     await paused();
     routed(6n);
     await new Promise((resolve) => setImmediate(resolve));

@@ -15,8 +15,8 @@ import { FakeManager, healthyTopology, member } from '../fakes/manager.js';
 import { inspection } from '../fakes/node.js';
 
 /**
- * An old primary that was shut down on timeline 3, and a new primary on timeline 4. Timeline 4 begins after the last
- * WAL record of the old primary.
+ * Returns evidence that a rejoin is safe. The old primary was shut down on timeline 3. The new primary is on
+ * timeline 4, which begins after the last WAL record of the old primary.
  */
 function proven(control: Partial<ControlFile> = {}): Evidence {
   return {
@@ -192,11 +192,11 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(
       passed,
       2,
-      'the failover lock must be checked first, and again before PostgreSQL is started',
+      'the failover lock must be checked twice: when the rejoin begins, and before PostgreSQL starts',
     );
   });
 
-  it('prints repair commands instead of starting PostgreSQL if the data may have diverged', async () => {
+  it('if the data may have diverged, returns repair commands and does not start PostgreSQL', async () => {
     evidence = () => Promise.resolve(proven({ checkpoint: 0x6000000n }));
     const outcome = await rejoin.run(order, pass, never);
     assert.ok(outcome.kind === 'refused');
@@ -204,7 +204,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('prints no repair commands for a running primary, because they would destroy its data', async () => {
+  it('returns no repair commands for a running primary, because they would destroy its data', async () => {
     state = 'primary';
     const outcome = await rejoin.run(order, pass, never);
     assert.ok(outcome.kind === 'refused');
@@ -213,7 +213,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
-  it('prints repair commands that refuse to run while postmaster.pid exists', async () => {
+  it('returns repair commands that refuse to run while postmaster.pid exists', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'pgcm-rejoin-'));
     try {
       dataDirectory = join(folder, 'main');
@@ -230,7 +230,7 @@ describe('the rejoin of an old primary as a standby', () => {
     }
   });
 
-  it('prints commands that create a new copy of the data and keep the old data under a new name', async () => {
+  it('returns commands that rename the old data directory, and then copy the data from the new primary', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'pgcm-rejoin-'));
     try {
       dataDirectory = join(folder, "main it's");
@@ -285,7 +285,7 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(
       passed,
       4,
-      'the lock must be checked first, and again before each of the three attempts to start PostgreSQL',
+      'the lock must be checked when the rejoin begins, and before each of the three start attempts',
     );
     manager.rejoin = () => Promise.reject(new PgcmError('refused', 'it is not stopped'));
     state = 'down';

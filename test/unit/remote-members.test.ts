@@ -23,7 +23,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     findings: readonly { readonly weight: string; readonly kind: string }[],
   ): readonly string[] => findings.map(({ weight, kind }) => `${weight} ${kind}`);
 
-  it('publish the new primary, and the time that an automatic failover may take', async () => {
+  it('publish the new primary, and also publish how long an automatic failover may take', async () => {
     assert.equal(site.topologies.current?.replacedWithin, 35_000);
     site.patroni.promote('pg03');
     await eventually(() => site.route === '10.77.0.13');
@@ -37,7 +37,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(site.route, '10.77.0.11');
   });
 
-  it('do not route back to an old primary that wakes from a freeze, even if the new primary is unreachable', async () => {
+  it('keep the route on an unreachable new primary, even if the old primary wakes up and claims to be the leader', async () => {
     site.patroni.promote('pg02');
     await eventually(() => site.route === '10.77.0.12');
     site.patroni.member('pg02').isSilent = true;

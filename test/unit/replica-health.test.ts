@@ -11,7 +11,7 @@ describe('a standby', () => {
   let health: ReplicaHealth;
   let now: number;
 
-  /** Returns whether pg02 is healthy. The two arguments override fields of pg02 and of the primary, pg01. */
+  /** Returns whether pg02 is healthy. `parts` overrides fields of pg02, and `primary` overrides fields of pg01. */
   const see = (
     parts: Partial<PublishedMember>,
     primary: Partial<PublishedTopology['primary']> = {},
@@ -49,7 +49,7 @@ describe('a standby', () => {
     }
   });
 
-  it('keeps its health status while there is no primary to measure lag against', () => {
+  it('keeps its health status while the primary is lost and the lag is therefore unknown', () => {
     see({ lag: 2 * MAX });
     assert.equal(see({ lag: undefined, syncState: 'unknown' }, { state: 'lost' }), false);
     see({ lag: 0 });
@@ -77,13 +77,13 @@ describe('a standby', () => {
     assert.equal(see({ lag: 0 }), true);
   });
 
-  it('can be healthy with an unknown lag if the cluster manager reports it as replicating', () => {
+  it('can be healthy despite an unknown lag, if the cluster manager reports that the standby replicates', () => {
     assert.equal(see({ lag: undefined, syncState: 'async' }), true);
     assert.equal(see({ lag: 2 * MAX }), false);
     assert.equal(see({ lag: undefined, syncState: 'async' }), false);
   });
 
-  it('has its health reset when its address changes, because it may be a different machine', () => {
+  it('loses its health status when its address changes, because the new address may be a different machine', () => {
     assert.equal(see({ lag: 0 }), true);
     assert.equal(see({ address: '10.77.0.99', lag: undefined, syncState: 'unknown' }), false);
   });

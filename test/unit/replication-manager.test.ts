@@ -22,7 +22,7 @@ const confirmed: Entitlement = {
  * - To entitle a standby: to add it to the members that may be promoted.
  * - The list: the standbys in `synchronous_standby_names`. Commits wait for them.
  * - The barrier: a value of `synchronous_standby_names` that no standby can fulfil. While it is set, all commits wait.
- * - A claim: before a promotion, a member reserves a new timeline number in the record.
+ * - A claim: an entry in the record. Before its promotion, a member writes a claim to reserve a new timeline number.
  */
 describe('the replication manager', () => {
   let did: string[];
@@ -83,7 +83,8 @@ describe('the replication manager', () => {
         primary.names === listOf(standbys),
     );
 
-  // To verify the barrier, the manager runs small test transactions that change no table. Their commits must block.
+  // To verify the barrier, the manager commits small test transactions and checks that these commits block. The
+  // transactions change no table.
   it('adds a standby in this order: set the barrier, verify it, write the record, change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
@@ -95,7 +96,7 @@ describe('the replication manager', () => {
       'record pg01,pg02',
       `names ${listOf(['pg02'])}`,
     ]);
-    // The record stores the WAL position after the two test transactions. The standby has flushed all WAL up to there.
+    // 0x1020 is the WAL position after the two test transactions. pg02 has flushed all WAL up to this position.
     assert.equal(store.record.entitled.get('pg02'), 0x1020n);
     assert.equal(store.record.counter, 2);
   });
@@ -106,12 +107,12 @@ describe('the replication manager', () => {
     await stays(() => primary.sessions === 0, 300);
   });
 
-  it('calls onConfirmed once for each confirmation (the record names this node as primary, and has no claim)', async () => {
+  it('calls onConfirmed once each time the record confirms this node (names it as primary, and contains no claim)', async () => {
     let told = 0;
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
     const manager = manage({ role, onConfirmed: () => (told += 1) });
-    // Wait until the manager has read a record, because it does not look up this node's name before then.
+    // Wait until the manager has read a record. Only then does the manager look up the name of this node.
     await eventually(() => manager.exists);
     await stays(() => told === 0 && !manager.confirms('7'), 50);
     const ours = { ...confirmed, counter: 2, timeline: 2, highest: 3 };
@@ -149,7 +150,7 @@ describe('the replication manager', () => {
     { system: '7', timeline: 4, counter: 1 },
     { system: '8', timeline: 1, counter: 1 },
   ]) {
-    it(`ignores the record if this node has seen a newer record, or a record from another cluster: ${JSON.stringify(seen)}`, async () => {
+    it(`ignores the record in etcd if this node has earlier seen a record that is newer or from another cluster: ${JSON.stringify(seen)}`, async () => {
       store.put(confirmed);
       primary.comes('pg02');
       manage({ seen });
@@ -158,7 +159,7 @@ describe('the replication manager', () => {
     });
   }
 
-  it('does not entitle a standby if another server connects under the same name before the barrier is in effect', async () => {
+  it('does not entitle a standby if another server takes over its name before the barrier takes effect', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     primary.checkpointerIsBusy = true;
@@ -171,7 +172,7 @@ describe('the replication manager', () => {
     assert.ok(store.written.every(({ entitled }) => !entitled.has('pg02')));
   });
 
-  it('removes a lost standby in this order: recheck in a new session, write the record, change the list', async () => {
+  it('removes a lost standby in this order: confirm the loss in a new session, write the record, change the list', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -182,7 +183,7 @@ describe('the replication manager', () => {
     assert.deepEqual(did, ['look anew', 'record pg01', 'names ']);
   });
 
-  it('does not trust an orphaned backend (postmaster killed) that reports a standby as gone', async () => {
+  it('keeps a standby if only an orphaned backend, whose postmaster was killed, reports the standby as gone', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -252,7 +253,7 @@ describe('the replication manager', () => {
     await entitles('pg02');
   });
 
-  it('gives up on a standby that is missing acknowledged commits, and removes the barrier', async () => {
+  it('if a standby lacks acknowledged commits, does not entitle it, and removes the barrier', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     primary.slow.add('pg02');
@@ -296,7 +297,7 @@ describe('the replication manager', () => {
     );
   });
 
-  it('writes the record again after an unanswered write, so that the first write cannot take effect later', async () => {
+  it('if etcd does not answer a write, writes the record again, so that the unanswered write cannot take effect later', async () => {
     store.put(confirmed);
     store.fates.push('doubt-late');
     primary.comes('pg02');
@@ -349,7 +350,7 @@ describe('the replication manager', () => {
     await stays(() => primary.names === barrierAround([]), 300);
   });
 
-  it('first writes the record, and then removes a barrier left by an interrupted promotion', async () => {
+  it('if an interrupted promotion has left a barrier, first writes the record, and then removes the barrier', async () => {
     primary.set(barrierAround([]));
     store.put(confirmed);
     manage();
@@ -404,7 +405,7 @@ describe('the replication manager', () => {
     await other.lock(new AbortController().signal);
     await assert.rejects(async () => frozen?.setNames(''));
     assert.equal(primary.names, listOf(['pg02']));
-    // The original manager then reconnects and carries on.
+    // The manager under test has lost its session. It must reconnect, and then remove the lost standby.
     primary.goes('pg02');
     await entitles();
   });

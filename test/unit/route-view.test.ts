@@ -20,7 +20,7 @@ const changed = (parts: Partial<PublishedMember>): PublishedTopology => {
   };
 };
 
-/** etcd stores the address of the primary and the topology in separate keys, so they can disagree for a moment. */
+/** In etcd, the topology and the primary's address are separate keys. The two keys can disagree for a moment. */
 describe('the variables that the proxy passes to configuration templates', () => {
   it('contain the address of the primary, and all members', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg01'));
@@ -34,7 +34,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.equal(view.cluster?.state, 'up');
   });
 
-  it('take the primary from the published address even if the topology still shows the previous primary', () => {
+  it('name the member at the published address as primary, even if the topology still shows the previous primary', () => {
     const view = viewAt('10.77.0.12', topologyOf('pg01'), 'primary');
     assert.deepEqual(
       view.members.map(({ name, role }) => [name, role]),
@@ -47,7 +47,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.deepEqual([names(view.standbys), names(view.replicas), view.sync], ['pg03', 'pg03', undefined]);
   });
 
-  it('take the primary from the published address even if the topology already shows the next primary', () => {
+  it('name the member at the published address as primary, even if the topology already shows the next primary', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg02'));
     assert.deepEqual(
       view.members.map(({ role }) => role),
@@ -55,7 +55,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     );
   });
 
-  it('list no replicas if all standbys are down, unless replica-fallback=primary makes the primary stand in', () => {
+  it('list no replicas if all standbys are down; with replica-fallback=primary, list the primary instead', () => {
     const down = changed({ up: false });
     assert.equal(names(viewAt('10.77.0.11', down).replicas), '');
     assert.equal(names(viewAt('10.77.0.11', down, 'primary').replicas), 'pg01');

@@ -74,7 +74,7 @@ describe('tokens for new hosts', async () => {
     await tokens.use(token, host('app1', 'app'), 2);
   });
 
-  it('the file of a token does not contain its secret', async () => {
+  it('the secret of a token is not stored in the token file', async () => {
     const { id, secret } = parseToken(await tokens.create(cert, { kind: 'database', hosts: 5 }, 0));
     assert.ok(!readFileSync(join(folder, id), 'utf8').includes(secret));
   });

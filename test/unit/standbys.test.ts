@@ -33,7 +33,7 @@ describe('the standbys', () => {
     );
   });
 
-  it('can become synchronous if they stream with at most 16 MB of lag; the lowest lag comes first', () => {
+  it('can become synchronous if they stream with at most 16 MB of lag; the standby with the lowest lag is preferred', () => {
     const all = look(
       sender('pg02', { flushed: 0x0fff_0000n }),
       sender('pg03', { flushed: 0x0fff_ff00n }),

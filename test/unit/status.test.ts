@@ -231,7 +231,7 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('uses the switchover history to tell when the primary last changed, if the topology key is missing in etcd', async () => {
+  it('takes the time of the last primary change from the switchover history if etcd has no topology key', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
@@ -274,11 +274,7 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
 
 describe('the section "Wrong" of the status', () => {
   const cases: readonly (readonly [string, () => void, RegExp])[] = [
-    [
-      'that the route is missing',
-      () => routes.remove(),
-      /etcd has no address of the primary: the key does not exist/,
-    ],
+    ['a missing route', () => routes.remove(), /etcd has no address of the primary: the key does not exist/],
     [
       'a route that is not a valid address',
       () => routes.putBad('"x" is no address'),
@@ -339,7 +335,7 @@ describe('the section "Wrong" of the status', () => {
       /^proxy app01: the clients of this proxy wait, .* no primary: nothing listens at 10\.77\.0\.11 \(start a primary/,
     ],
     [
-      'a proxy whose clients get errors after waiting longer than hold-timeout for a primary',
+      'a proxy whose clients get errors because no primary appeared within hold-timeout',
       () => proxies.put(proxyOf('app01', { hold: { kind: 'over', why: 'nothing listens at 10.77.0.11' } })),
       /^proxy app01: the clients of this proxy get errors.*hold-timeout: nothing listens .* \(start a primary/,
     ],
@@ -394,7 +390,7 @@ describe('the section "Wrong" of the status', () => {
     });
   }
 
-  it('does not include the pause and the move request of a switchover in progress', async () => {
+  it('lists neither the pause request nor the move request of a running switchover', async () => {
     lock.take(holder);
     requests.put(request);
     proxies.put(proxyOf('app01', { pause: { kind: 'paused', request: 'run-1' } }));
@@ -443,7 +439,7 @@ describe('the section "Not known" of the status', () => {
     assert.doesNotMatch(text, /All is well/);
   });
 
-  it('includes the lock if it could not be read. The lock is then not shown as free', async () => {
+  it('shows an unreadable lock as "not known" instead of "free"', async () => {
     lock.failure = new PgcmError('unavailable', 'etcd: no member answers');
     assert.match(statusText(await look()), /^Lock {5}not known$/m);
   });
@@ -496,7 +492,7 @@ describe('the switchover history', () => {
     assert.ok(text.indexOf('run-9') < text.indexOf('run-8'));
   });
 
-  it('can be printed as JSON. If there are no reports, the text output says that there are none', () => {
+  it('can be printed as JSON, and an empty history is printed as "There are no reports of failovers"', () => {
     const json = JSON.parse(historyJson({ reports: [reportOf('a')], problems: [] })) as {
       reports: unknown[];
     };

@@ -6,7 +6,7 @@ import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 
 describe('a switchover in a cluster with proxies', () => {
-  it('aborts immediately if a proxy cannot pause, resumes the clients, and says what to do next', async () => {
+  it('if a proxy cannot pause, the switchover aborts at once, resumes the clients, and says what to do next', async () => {
     const cluster = new FakeCluster();
     cluster.proxyAnswer = 'failed';
     const startedAt = performance.now();
@@ -30,7 +30,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('also pauses a proxy that starts during the pause, and then sends its clients to the new primary', async () => {
+  it('pauses the clients of a proxy that starts during the pause, and later resumes them on the new primary', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', async () => {
       cluster.join('app02');
@@ -67,7 +67,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('does not move the primary if the pause would expire too soon (pause-expiry)', async () => {
+  it('does not move the primary if too little of pause-expiry is left for the move', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 150)));
     const outcome = await run(cluster, cluster.context({ pauseExpiry: 200 }));
@@ -103,7 +103,7 @@ describe('a switchover in a cluster with proxies', () => {
   it('reports a proxy that fails to resume its clients, even one that started during the pause', async () => {
     const cluster = new FakeCluster();
     cluster.onMove = () => {
-      // This proxy paused its clients when it started, and misses the request to resume them.
+      // The proxy app02 starts now and pauses its clients. It will not receive the request to resume them.
       cluster.paused.add('app02');
       cluster.proxies.put(proxyOf('app02', { pause: { kind: 'paused', request: 'test' } }));
       cluster.deaf.add('app02');
@@ -131,7 +131,7 @@ describe('a switchover in a cluster with proxies', () => {
     const outcome = await run(cluster);
     assert.equal(outcome.status, 0, outcome.message);
     assert.deepEqual(waiting, ['app01', 'pg01', 'pg02', 'pg03']);
-    // The second pause must not end later than the first one.
+    // The second request must not extend the pause beyond the expiry time of the first request.
     const again = orders.slice(3).map(([, expiry]) => expiry);
     assert.equal(again.length, 3);
     assert.ok(

@@ -43,7 +43,7 @@ describe('a switchover in which any supervise process can act for the whole clus
     assert.deepEqual(asked(), ['migrate via ops1']);
   });
 
-  it('asks the next supervise if the first supervise has died before the request', async () => {
+  it('sends the move request to the next supervise process if the first process is already dead', async () => {
     cluster.faults.set('migrate via ops1', fail('unavailable', 'connection refused'));
     const { status, message } = await failover(['ops1', 'ops2']);
     assert.equal(status, 0, message);
@@ -51,7 +51,7 @@ describe('a switchover in which any supervise process can act for the whole clus
   });
 
   for (const code of ['no-primary', 'no-sync-standby'] as const) {
-    it(`clients wait for the target if one supervise dies during the move and the next answers ${code}`, async () => {
+    it(`clients wait for the target if ops1 dies during the move and ops2 answers with the error ${code}`, async () => {
       diesHalfWay('ops1', fail('unavailable', 'connection refused'));
       cluster.faults.set('migrate via ops2', fail(code, 'the old primary stops'));
       const { status, message } = await failover(['ops1', 'ops2']);
@@ -60,7 +60,7 @@ describe('a switchover in which any supervise process can act for the whole clus
     });
   }
 
-  it('clients wait for the target when the only supervise restarts during the move', async () => {
+  it('clients wait for the target if the only supervise process restarts during the move', async () => {
     let refusals = 3;
     diesHalfWay('ops1', () => {
       refusals -= 1;

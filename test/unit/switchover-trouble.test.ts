@@ -42,7 +42,7 @@ describe('a switchover with problems', () => {
     assert.match(text, /\nTo move the primary anyway, use --force\.\n$/);
   });
 
-  it('does not need --force for the first switchover of a cluster, and states the maximum wait for clients', async () => {
+  it('does not need --force for the first switchover of a cluster, and says how long clients may have to wait', async () => {
     const cluster = new FakeCluster();
     cluster.earlier = [];
     const first = await run(cluster);
@@ -137,7 +137,7 @@ describe('a switchover with problems', () => {
     assert.equal(cluster.log.of(events.checkpointError).length, 1);
   });
 
-  it('stops if a node answers that the lock is lost', async () => {
+  it('stops if a node answers that this switchover has lost the failover lock', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('checkpoint', fail('lock-lost', 'another switchover holds the failover lock'));
     const outcome = await run(cluster);
@@ -160,7 +160,7 @@ describe('a switchover with problems', () => {
     });
   }
 
-  it('resumes all clients if one host fails to pause while another is still pausing', async () => {
+  it('resumes all clients if the pause fails on one host while it is still in progress on another host', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', fail('refused', 'PgBouncer has refused'));
     cluster.faults.set('pause pg02', () => delay(20));

@@ -42,7 +42,7 @@ describe('a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('moves the primary to the member in --to, but refuses if that member is an asynchronous standby', async () => {
+  it('moves the primary to the member that --to names, but refuses if that member is an asynchronous standby', async () => {
     const sync = new FakeCluster();
     sync.inspections.set('pg01', withTwoSynchronous);
     const outcome = await run(sync, sync.context({ to: 'pg03' }));
@@ -134,7 +134,7 @@ describe('a switchover', () => {
   it('cancels the move if the first node does not answer and the second node refuses', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('migrate via pg01', () => {
-      // The node has requested the move, but its answer is lost.
+      // pg01 has asked the cluster manager for the move, but the answer of pg01 never reaches the switchover.
       cluster.constraint = true;
       return Promise.reject(new PgcmError('unavailable', 'connection reset'));
     });
@@ -235,7 +235,7 @@ describe('a switchover', () => {
   });
 
   for (const step of ['health pg02', 'lock', 'pause pg02']) {
-    it(`undoes everything if it is interrupted in "${step}", and exits with status 130`, async () => {
+    it(`undoes everything if it is interrupted during "${step}", and exits with status 130`, async () => {
       const cluster = new FakeCluster();
       const interrupt = new AbortController();
       cluster.faults.set(step, (signal) => {

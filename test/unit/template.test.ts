@@ -110,8 +110,8 @@ describe('a template', () => {
     ],
     ['an unknown name in Handlebars syntax', '{{Host}} {{ primary }}', '1:13', /"primary"/],
     ['an unknown name inside a block', '{{Host}}\n{{#if Host}}\n\n {{.Foo}}{{/if}}', '4:5', /"Foo"/],
-    ['an unknown name in an else', '{{Host}}{{#if Host}}\n{{else}}\n{{Foo}}{{/if}}', '3:3', /"Foo"/],
-    ['an unknown name in an else if', '{{#if Host}}\n{{else if Foo}}\n{{/if}}', '2:11', /"Foo"/],
+    ['an unknown name after {{else}}', '{{Host}}{{#if Host}}\n{{else}}\n{{Foo}}{{/if}}', '3:3', /"Foo"/],
+    ['an unknown name in {{else if}}', '{{#if Host}}\n{{else if Foo}}\n{{/if}}', '2:11', /"Foo"/],
     ['a name that every JavaScript object has', '{{.Host}} {{constructor}}', '1:13', /"constructor"/],
     [
       'an optional value outside #if',
@@ -171,7 +171,7 @@ describe('a template', () => {
     ['a closing tag without an opening tag', '{{Host}}\n{{/if}}', '2:1', /has no beginning/],
     ['a placeholder without the last brace', 'a\nb {{Host}\n', '2:9', /the closing }} is missing/],
     [
-      'a placeholder without closing braces at the end of the template',
+      'a template whose text ends in the middle of a placeholder',
       'a\n{{Host',
       '2:3',
       /the closing }} is missing/,
@@ -204,7 +204,7 @@ describe('a template', () => {
     assert.equal(mistake('{{/* a\nb */}}\r\n{{.Host}}{{Foo}}').at, '3:12');
   });
 
-  it('inside #each, refuses {{Host}}, because outer values need ../ or @root', () => {
+  it('refuses {{Host}} inside #each, because a name from outside the loop needs the prefix ../ or @root', () => {
     const text: Shape = { kind: 'text' };
     const item: Shape = { kind: 'fields', fields: { Name: text } };
     const names: Shape = { kind: 'fields', fields: { Host: text, Standbys: { kind: 'list', item } } };

@@ -13,7 +13,7 @@ const FIRST = viewAt('10.0.0.1');
 const SECOND = viewAt('10.0.0.2');
 const THIRD = viewAt('10.0.0.3');
 
-describe('a configuration file that pgcm generates from a template (an output)', () => {
+describe('an output (a configuration file that pgcm generates from a template)', () => {
   let folder: string;
   let file: string;
 
@@ -47,7 +47,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
   });
   afterEach(() => rmSync(folder, { recursive: true }));
 
-  it('installs the new file between the check and reload commands, and runs both without a shell', async () => {
+  it('runs the check command, installs the new file, and runs the reload command, all without a shell', async () => {
     const check = [program('check', `grep -q 'to 10' "$1" && cp "$1" ${folder}/seen`), '{file}', '$HOME; x'];
     const output = open({ check, reload: [program('reload'), '--file={file}'] });
     assert.equal(output.isCurrent(FIRST), false);
@@ -72,7 +72,7 @@ describe('a configuration file that pgcm generates from a template (an output)',
     assert.deepEqual([lines('check').length, lines('reload').length], [1, 1]);
   });
 
-  it('keeps the last good file if the check command rejects the new one, and reports the error', async () => {
+  it('keeps the last good file and reports the error if the check command rejects the new file', async () => {
     const check = [
       program('check', 'grep -q 10.0.0.2 "$1" && { echo "$1:1 is bad" >&2; exit 3; }; exit 0'),
       '{file}',

@@ -112,7 +112,7 @@ test('a file fails if it exits with a non-zero status, even if its tests have pa
   assert.deepEqual(result.complaints, ['ended with status 3, although no test failed']);
 });
 
-test('a failed test counts once, and not again for its suite', async () => {
+test('a failed test counts as one failure, and its suite does not count as a second failure', async () => {
   const { passed, failed } = await run(`
     describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('b'); }); });`);
   assert.deepEqual({ passed, failed }, { passed: 1, failed: ['b: b'] });
@@ -155,7 +155,7 @@ test('tests that are filtered out by --test-name-pattern do not count as skipped
   assert.deepEqual((await run(source, { pattern: 'nothing' })).complaints, []);
 });
 
-test('`npm test` runs the quick tests by default, and everything with the argument `all`', () => {
+test('`npm test` runs the quick tests, and `npm test -- all` runs all tests', () => {
   const quick = parseTestArguments([]);
   assert.deepEqual(quick.parts, ['lint', 'unit', 'model', 'contract', 'acceptance']);
   assert.equal(quick.isQuick, true);

@@ -7,7 +7,7 @@ import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies, topologyOf } from '../fakes/topologies.js';
 
 /** A topology is the published state of the cluster: the primary, its timeline and all members. */
-describe('the topology that a proxy follows', () => {
+describe('the topology that a proxy uses', () => {
   it('is the last published topology, and stays in use if it is deleted from etcd', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const log = new FakeLog();

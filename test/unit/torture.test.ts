@@ -47,16 +47,12 @@ for (const cluster of clusters) {
         const kinds = new Set(faults.map(({ kind }) => kind));
         return kindsWith(cluster).filter((kind) => !kinds.has(kind));
       };
-      assert.deepEqual(
-        missingIn(8),
-        [],
-        `with seed ${seed}, some kinds of faults are missing in eight storms`,
-      );
+      assert.deepEqual(missingIn(8), [], `with seed ${seed}, eight storms do not cover every kind of fault`);
       // Each storm has only one opener, so three storms cannot contain every opener.
       assert.deepEqual(
         missingIn(3).filter((kind) => !openers.includes(kind)),
         [],
-        `with seed ${seed}, some kinds of faults are missing in three storms`,
+        `with seed ${seed}, three storms do not cover every kind of non-opener fault`,
       );
       const overlaps = storms(seed, 3, cluster).some(({ faults }) =>
         faults.some(({ at, lasts }, index) => faults.slice(index + 1).some((later) => later.at < at + lasts)),
@@ -85,7 +81,7 @@ test('some kinds of faults are specific to one cluster manager', () => {
   );
 });
 
-test('a fault that found nothing to break is retried in the next storm, unless it needs a healthy cluster', () => {
+test('a skipped fault is retried in the next storm, unless that fault needs a healthy cluster', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const schedule = new FaultSchedule(seed, 'pacemaker');
     schedule.next();

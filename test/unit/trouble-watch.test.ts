@@ -45,7 +45,7 @@ describe('signs of trouble with the primary', () => {
     await running;
   });
 
-  /** Waits for the given number of further SHOW POOLS queries on each PgBouncer. */
+  /** Waits until the second PgBouncer has received `times` more SHOW POOLS queries. */
   const looks = async (times = 3): Promise<void> => {
     const before = bouncers[1].count('SHOW POOLS');
     await eventually(() => bouncers[1].count('SHOW POOLS') >= before + times);
@@ -68,7 +68,7 @@ describe('signs of trouble with the primary', () => {
     await eventually(() => suspicions === 2);
   });
 
-  it('include clients that wait while their pool has no server connection, on any PgBouncer', async () => {
+  it('include clients on any PgBouncer that wait in a pool without a server connection', async () => {
     bouncers[1].waiting = [pool('app', 0, 3), pool('app', 1, 0)];
     await eventually(() => suspicions > 1);
   });

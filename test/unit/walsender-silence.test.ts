@@ -60,7 +60,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('gets 1.5 s for its standby to acknowledge new WAL, even if the last reply was long ago', () => {
+  it('is reported only after new WAL has gone unacknowledged for 1.5 s, even if the last reply was long ago', () => {
     const after = (ms: number): ReplicationLook => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);
   });
@@ -78,7 +78,7 @@ describe('a silent walsender', () => {
     );
   });
 
-  it('is reported only once, even if it still exists a little later', () => {
+  it('is reported only once, even if later checks still find the same walsender', () => {
     const silence = new WalsenderSilence();
     let told = 0;
     for (let ms = 0; ms <= 5_000; ms += 100) told += silence.update(look(), ms).size;

@@ -12,7 +12,7 @@ const timeoutMs = 1_000;
 
 const config = JSON.parse(process.argv[2] ?? '') as SamplerConfig;
 // The first eight digits in the name of the current WAL file are the timeline. pg_logical_emit_message() turns the
-// query into a write, so its commit has to wait for the synchronous standby.
+// query into a write, so the query has to wait for the synchronous standby when it commits.
 const question = `select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) as timeline
   ${config.mustCommit ? `, pg_logical_emit_message(true, 'sampler', '')` : ''}
   where not pg_is_in_recovery()`;
@@ -52,7 +52,7 @@ async function connect(): Promise<Client> {
     connectionTimeoutMillis: timeoutMs,
     query_timeout: timeoutMs,
   });
-  // Without this handler, a lost connection would crash this program. With it, only the next query fails.
+  // Without this handler, a lost connection would crash this program. With the handler, only the next query fails.
   client.on('error', () => undefined);
   await client.connect();
   return client;

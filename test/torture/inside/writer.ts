@@ -15,8 +15,8 @@ interface Row {
 
 /**
  * A database client of the torture test. It runs one autocommit INSERT at a time, and never reuses a row id. After an
- * error, it opens a new connection. With several hosts, it looks for the one that accepts writes, like libpq with
- * target_session_attrs=read-write.
+ * error, it opens a new connection. If it is given several hosts, it looks for the host that accepts writes, like libpq
+ * with target_session_attrs=read-write.
  */
 export class Writer {
   #connection: Client | undefined;
@@ -95,8 +95,8 @@ export class Writer {
       ...place,
       user: 'app',
       database: 'app',
-      // A writer with only one host connects through PgBouncer. It needs a longer timeout, because PgBouncer may keep
-      // new connections waiting during a failover.
+      // If there is only one host, the client connects to a PgBouncer. This needs a longer connection timeout, because
+      // PgBouncer may keep new connections waiting during a failover.
       connectionTimeoutMillis: this.target.hosts.length > 1 ? connectTimeoutMs : this.target.timeoutMs,
       query_timeout: this.target.timeoutMs,
     });

@@ -17,5 +17,5 @@ emitter.emit({ kind: 'started' });
 await Promise.all(writers.map((writer) => writer.run(stop)));
 emitter.emit({ kind: 'ended' });
 emitter.end();
-// An open connection to a hanging server would keep this process alive.
+// Exit explicitly. Otherwise an open connection to a hanging server would keep this process alive.
 process.exit(0);

@@ -30,7 +30,7 @@ export interface Milestones {
   readonly writable?: number;
   /** The address of the new primary was written to etcd. */
   readonly published?: number;
-  /** The last proxy pointed its PgBouncer to the new primary. */
+  /** The slowest proxy pointed its PgBouncer to the new primary. */
   readonly applied?: number;
   /** `pgcm failover` began to resume the clients. */
   readonly released?: number;

@@ -36,8 +36,8 @@ export async function rolesOf(playground: Playground): Promise<Roles> {
 }
 
 /**
- * The host on which to run `pgcm failover`. If possible, this host is neither the old nor the new primary, because the
- * command would take CPU time from PostgreSQL there.
+ * The host on which to run `pgcm failover`. Avoids the old and the new primary if possible, so that the command does
+ * not compete with them for CPU time.
  */
 export async function commandHost(playground: Playground, { primary, sync }: Roles): Promise<string> {
   const hosts = await playground.hostsWith('supervise');

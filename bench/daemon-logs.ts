@@ -73,8 +73,8 @@ export function patroniRequests(log: string): readonly number[] {
 
 /**
  * Returns the time at which the cluster manager was asked to move the primary. The request goes from `pgcm failover`
- * through `supervise` to the cluster manager. The time is taken from the log of `supervise`, so that the first hop
- * counts as pgcm's overhead.
+ * through `supervise` to the cluster manager. The time is taken from the log of `supervise`. So the delay between
+ * `pgcm failover` and `supervise` counts as pgcm's overhead, not as the cluster manager's.
  */
 export function moveIssuedAt(lines: readonly DaemonLine[], target: string): number | undefined {
   return lines.find(

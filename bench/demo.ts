@@ -80,7 +80,7 @@ function show(result: SwitchResult, print: (line: string) => void): void {
 function row(title: string, result: SwitchResult, match: Match): string {
   const { errors, lost, stall } = figuresOf(result, match);
   const clients = clientsOf(result.targets, match);
-  // A client can wait a long time before it gets an error, so failed statements count too.
+  // The longest wait includes failed statements, because a client can wait a long time before it gets an error.
   const ended = [...result.acks, ...result.failures].filter(({ client }) => clients.includes(client));
   const cells = [
     String(errors),

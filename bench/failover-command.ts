@@ -2,7 +2,7 @@ import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';
 import { machineClock } from './clock.js';
 
-/** The result of one run of `pgcm failover`. All times come from machineClock(). */
+/** The result of one run of `pgcm failover`. `started` and `ended` come from machineClock(). */
 export interface FailoverRun {
   readonly node: string;
   readonly status: number;
@@ -33,8 +33,8 @@ const deadlineMs = 180_000;
 const rollBackMs = 5_000;
 
 /**
- * Runs `pgcm failover` and waits until it exits. A failed switchover shows in the exit status of the result. This
- * function throws only if the command cannot be started, is aborted, or takes too long
+ * Runs `pgcm failover` and waits until it exits. If the switchover fails, the result has a non-zero `status`.
+ * @throws only if the command cannot be started, is aborted, or takes too long
  */
 export async function runFailover(
   playground: Playground,

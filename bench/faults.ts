@@ -86,8 +86,8 @@ async function killPostmaster(playground: Playground, { name }: HostStatus): Pro
 }
 
 /**
- * Waits until the host has been fenced. If the host were started earlier, fencing would power it off again. Returns
- * immediately in a cluster without fencing.
+ * Waits until the host has been fenced. A host that is powered on too early would be powered off again by the pending
+ * fencing. In a cluster without fencing, this function returns immediately.
  */
 async function untilFenced(playground: Playground, node: string, signal: AbortSignal): Promise<void> {
   if (!playground.cluster.fences) return;

@@ -4,8 +4,7 @@ import type { Target } from './records.js';
 import { clientsOf, type SwitchResult } from './switch.js';
 
 /**
- * The figures of one run, that is, of one switchover. Times are in milliseconds. main.ts explains the figures in its
- * help text.
+ * The figures of one run (one switchover). Times are in milliseconds. The help text in main.ts explains the figures.
  */
 export interface RunFigures {
   readonly stall: number;
@@ -44,7 +43,7 @@ export const isNode: Match = ({ name }) => name.startsWith('pg');
 export const isApp: Match = (target) => !isNode(target);
 export const everyTarget: Match = () => true;
 
-/** Calculates the figures of one run. `match` selects the PgBouncers whose clients are counted. */
+/** Calculates the figures of one run. A client is counted only if `match` returns true for its PgBouncer. */
 export function figuresOf(result: SwitchResult, match: Match): RunFigures {
   const { window, command, moveIssued, writable } = result;
   const clients = clientsOf(result.targets, match);

@@ -60,8 +60,8 @@ async function sampleAll(playground: Playground): Promise<Sample[]> {
 async function sample(playground: Playground, { name, kind }: HostStatus): Promise<Sample[]> {
   const all: readonly Daemon[] = ['supervise', 'proxy'];
   const daemons = all.filter((daemon) => playground.cluster.daemons[daemon].includes(kind));
-  // Use a single command to read /proc/PID/stat for all processes. When a child exits, its CPU time is added to its
-  // parent's, so a child that exited between two reads could be counted twice.
+  // Read /proc/PID/stat of all processes with a single command. When a child process exits, Linux adds its CPU time to
+  // the parent. With separate commands, we could count that time twice: first in the child, then in the parent.
   const script =
     'for d in "$@"; do cat "/run/node/services/pgcm-$d/pid"; echo; done; echo --; cat /proc/[0-9]*/stat 2>/dev/null; :';
   const { stdout, stderr } = await playground.exec(name, ['sh', '-c', script, 'sh', ...daemons]);

@@ -5,7 +5,7 @@ import { onLine } from '../playground/lines.js';
 const client = 'client01';
 
 export interface Place {
-  /** The default is client01. */
+  /** The host on which the program runs. The default is client01. */
   readonly host?: string;
   /** A wrapper command that starts the program, for example one that enters a namespace. */
   readonly through?: readonly string[];

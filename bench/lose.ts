@@ -1,6 +1,6 @@
 /**
- * Takes the primary down while clients are writing, and records what they see. Each node also has a prober: a program
- * that repeatedly checks whether the node accepts writes.
+ * Takes the primary down while clients are writing, and records what the clients see. One prober per node runs at the
+ * same time. A prober is a program that repeatedly checks whether its node accepts writes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -59,14 +59,12 @@ interface Writable {
 type Probers = ReadonlyMap<HostStatus, InsideProgram<ProbeRecord>>;
 
 /**
- * The interval between two probes. It is longer than in `bench switchover`, which has only one prober. Here, every node
- * has a prober, and each prober takes CPU time from the cluster.
+ * The interval between two probes. Each prober takes CPU time from the cluster. This benchmark runs one prober per
+ * node, so it uses a longer interval than `bench switchover`, which runs only one prober.
  */
 const probeIntervalMs = 10;
 const pollMs = 50;
-/**
- * The benchmark gives up unless writes resume within this time. They normally resume much sooner.
- */
+/** If writes do not resume within this time, the benchmark gives up. Writes normally resume much sooner. */
 const recoveredWithinMs = 90_000;
 
 export async function loseUnderLoad(playground: Playground, options: LossOptions): Promise<LossResult> {
@@ -114,7 +112,10 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
   }
 }
 
-/** Waits until a node accepts writes and every client has written after that. @throws if it takes too long */
+/**
+ * Waits until a node accepts writes. Then waits until every client has completed a new write.
+ * @throws if this takes longer than `recoveredWithinMs`
+ */
 async function waitForClients(
   load: InsideProgram<LoadRecord>,
   probers: Probers,
@@ -129,7 +130,7 @@ async function waitForClients(
     if (machineClock() > deadline) {
       throw new Error(
         writable === undefined
-          ? `no node accepts writes ${recoveredWithinMs / 1_000} s after the failure`
+          ? `${recoveredWithinMs / 1_000} s after the failure, still no node accepts writes`
           : `${writable.node.name} accepts writes, but after ${recoveredWithinMs / 1_000} s only ${answered} of ${clients} clients can write`,
       );
     }
@@ -152,7 +153,7 @@ export function answeredSince(records: readonly LoadRecord[], since: number): Re
     const record = records[index];
     if (record?.kind !== 'ack') continue;
     if (record.sent > since) clients.add(record.client);
-    // The loop goes from the newest answer to the oldest, so the remaining records are too old as well.
+    // The loop runs from the newest answer to the oldest. Once an answer is older than `since`, so are all the rest.
     if (record.done < since) break;
   }
   return clients;

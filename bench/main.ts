@@ -28,14 +28,13 @@ Benchmarks
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
 
 What \`switchover\` and \`loss\` report
-  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert. If a
-  client made fewer than ${minRate} inserts per second before the primary was moved or lost, the machine was too busy for
-  useful results. Then the output contains a warning.
+  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert.
+  Before the primary is moved or lost, each client must reach ${minRate} inserts per second. Otherwise the benchmark warns
+  that the machine is too busy for useful results.
   stall_ms      longest time in which no client got an acknowledgement for a write
   max_wait_ms   longest time that one successful statement took
-  manager_ms    the part of stall_ms that the cluster manager needs. With \`switchover\`, this part begins with the
-                request to the cluster manager. With \`loss\`, it begins with the failure. It ends when the new primary
-                accepts writes.
+  manager_ms    the part of stall_ms that the cluster manager needs until the new primary accepts writes.
+                \`switchover\` measures it from the request to the cluster manager. \`loss\` measures it from the failure.
   overhead_ms   stall_ms minus manager_ms
   errors        failed statements and connections
   lost          writes that were acknowledged, but are missing on the new primary
@@ -63,8 +62,8 @@ Options of \`loss\`
           power       the host of the primary loses its power
           postgres    the postmaster of the primary is killed with SIGKILL
           cut         the network cable of the primary's host is unplugged
-  --leads-etcd        make the etcd member on the primary's host the leader of etcd before each failure. pgcm normally
-                      keeps the etcd leader off that host when pgcm itself runs PostgreSQL
+  --leads-etcd        make the etcd member on the primary's host the leader of etcd before each failure. (In a native
+                      cluster, pgcm normally keeps the etcd leader on another host.)
 
 Options of \`peers\`
   --fault power       measure a power loss of the primary's host instead of a planned switchover
@@ -73,8 +72,8 @@ Options of \`peers\`
 Options of \`routes\`
   --proxies N         number of proxies (1000); the benchmark also measures 10 and 100 proxies
   --puts N            how many times the primary changes (50)
-  --kill ROLE         which etcd member is killed, and restarted later: follower or leader (follower). Killing the
-                      leader interrupts the watches on all etcd members.
+  --kill ROLE         the benchmark kills one etcd member and restarts it later. ROLE selects this member: follower or
+                      leader (follower). Killing the leader interrupts the watches on all etcd members.
   --seconds SECONDS   how long to measure resource usage while the primary does not change (20)
   The report contains:
   applied_ms          time from a change of the primary until PgBouncer used the new primary

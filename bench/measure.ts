@@ -10,8 +10,8 @@ export interface Window {
 }
 
 /**
- * Finds the longest period in which no write was acknowledged. The time after the last write counts, too. Otherwise a
- * cluster that never recovered would look good.
+ * Finds the longest period in which no write was acknowledged. The period from the last write to the end of the window
+ * also counts. Without this rule, a cluster that never recovered would look good.
  */
 export function longestGap(acks: readonly Ack[], { from, to }: Window): Window {
   const times = acks.map(({ done }) => done).filter((at) => at > from && at < to);
@@ -20,7 +20,7 @@ export function longestGap(acks: readonly Ack[], { from, to }: Window): Window {
   return gaps.reduce((longest, gap) => (gap.to - gap.from > longest.to - longest.from ? gap : longest));
 }
 
-/** How long the slowest statement took. 0 if there is none. */
+/** How long the slowest statement took. Returns 0 if there are no statements. */
 export function longestWait(statements: readonly Pick<Ack, 'sent' | 'done'>[]): number {
   return statements.reduce((longest, { sent, done }) => Math.max(longest, done - sent), 0);
 }

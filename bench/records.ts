@@ -107,15 +107,15 @@ export type ProxiesRecord =
 export const etcdRoles = ['follower', 'leader'] as const;
 export type EtcdRole = (typeof etcdRoles)[number];
 
-/** Arguments of routes-main.js. `bench routes` runs it in a separate root file system in which etcd is installed. */
+/** Arguments of routes-main.js. `bench routes` runs this program in a separate root file system that contains etcd. */
 export interface RoutesConfig {
   /** The measurement is repeated with each of these numbers of proxies. The last number gives the main result. */
   readonly sizes: readonly number[];
   /** How many new routes are published in each measurement. Five more routes follow in a burst at the end. */
   readonly puts: number;
   /**
-   * Which etcd member is killed after a third of the routes have been published. Killing the leader interrupts all etcd
-   * watches.
+   * The benchmark kills the etcd member with this role after it has published a third of the routes. Killing the leader
+   * interrupts all etcd watches.
    */
   readonly kill: EtcdRole;
   /** How long to measure resource usage while no routes are published. */

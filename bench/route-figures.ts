@@ -7,7 +7,10 @@
 export interface Put {
   readonly revision: number;
   readonly at: number;
-  /** Whether this route is part of a burst: several routes published back to back. A proxy may skip such a route. */
+  /**
+   * Whether this route is part of a burst: several routes published back to back. During a burst, a proxy may skip a
+   * route and apply a later one.
+   */
   readonly inBurst: boolean;
 }
 
@@ -34,8 +37,8 @@ export interface RouteFigures {
    */
   readonly acked_ms: Percentiles;
   /**
-   * How often a proxy failed to apply a route (or a newer one) within `limitMs`. Late or missing confirmations are
-   * counted in the same way, and this field is the larger of the two counts.
+   * The larger of two counts: how often a proxy did not apply a route within `limitMs`, and how often a proxy did not
+   * confirm a route within `limitMs`. A route is not missed if the proxy applied or confirmed a newer route in time.
    */
   readonly missed: number;
   /** How often a proxy applied or confirmed an older route after a newer route. */

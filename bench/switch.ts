@@ -19,7 +19,7 @@ import {
   type ClientsView,
 } from './under-load.js';
 
-/** A group of clients. They are spread evenly over the PgBouncers on the given kinds of hosts. */
+/** A group of clients. They are spread evenly over the PgBouncers of all hosts whose kind is listed in `kinds`. */
 export interface Spread {
   /** The default is every host with a PgBouncer. */
   readonly kinds?: readonly HostKind[];
@@ -27,14 +27,14 @@ export interface Spread {
 }
 
 export interface SwitchOptions {
-  /** Which hosts' PgBouncers the clients use, and how many clients there are. */
+  /** The groups of clients. Each group specifies its number of clients and the PgBouncers that they use. */
   readonly spread: readonly Spread[];
   /** How long the clients write before `pgcm failover` starts. They write for just as long after it exits. */
   readonly leadMs: number;
   readonly format: 'json' | 'logfmt';
   /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
-  /** Starts an extra workload. It runs from before the clients start until after they stop. */
+  /** Starts an extra workload. The workload starts before the clients and stops after them. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;

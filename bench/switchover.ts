@@ -51,7 +51,8 @@ export interface ProxiesReport {
   readonly without_proxies: Series;
   readonly with_proxies: Series;
   /**
-   * How much the median overhead_ms grows with the additional proxies. overhead_ms is the delay caused by pgcm itself.
+   * How much the additional proxies add to the median of overhead_ms. overhead_ms is the time without writes, minus the
+   * time that the cluster manager needed.
    */
   readonly growth_ms: number;
 }

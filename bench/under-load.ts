@@ -22,12 +22,12 @@ const longestSeconds = 300;
  */
 const statementTimeoutMs = 60_000;
 /**
- * How many inserts per second each client tries to make. Timers fire late, so the actual rate is slightly lower. That
- * is why targetRate is higher than minRate.
+ * How many inserts per second each client tries to make. This value is higher than minRate, because timers fire late
+ * and the clients therefore stay slightly below their target.
  */
 export const targetRate = 55;
 /**
- * The inserts per second that every client must reach before the switchover or failure. A lower rate means that the
+ * Before the switchover or failure, every client must reach this many inserts per second. A lower rate means that the
  * machine is overloaded.
  */
 export const minRate = 50;
@@ -40,7 +40,7 @@ export function rateWarnings(rate: number): string[] {
   if (rate >= minRate) return [];
   return [
     'the results of this run may be wrong, because this machine is too busy: ' +
-      `the slowest client made only ${rate.toFixed(0)} inserts per second, and ${minRate} are necessary`,
+      `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${minRate})`,
   ];
 }
 

@@ -5,7 +5,7 @@ export interface PlaygroundChoice {
   readonly name: string;
   /** What the hosts run. By default, they run a cluster with pgcm. */
   readonly up?: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release'>;
-  /** Use a playground that is up already, and keep it. */
+  /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */
   readonly keep: boolean;

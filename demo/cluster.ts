@@ -14,8 +14,8 @@ import { isFree, Network } from './network.js';
 import type { Programs } from './programs.js';
 
 /**
- * The demo avoids the usual ports, because this machine may already run PostgreSQL, PgBouncer or etcd. If such a server
- * listens on all addresses, it blocks its port on the demo's loopback addresses, too.
+ * The demo avoids the usual ports, because this machine may already run PostgreSQL, PgBouncer or etcd. If one of them
+ * listens on all addresses, the demo cannot use that port, even on its own loopback addresses.
  */
 const ports = { postgres: 25432, pgbouncer: 26432, api: 28080, etcd: 22379, etcdPeer: 22380 } as const;
 
@@ -50,10 +50,11 @@ export class Cluster {
   readonly #guard: ChildProcess;
   #isStopping = false;
 
-  /** Chooses addresses that no other demo uses, and starts nothing. */
+  /** Chooses addresses that no other demo uses. Does not start the cluster. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // A demo reserves its addresses only until it exits. A cluster left running by --keep might still use them.
+    // Network.claim() can return addresses that are still in use: with --keep, a cluster keeps running after its demo
+    // has exited and released the claim. So check that no etcd listens there.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);
@@ -101,7 +102,7 @@ export class Cluster {
 
   /** Waits until both standbys stream from the primary, and at least one of them is synchronous. */
   isComplete(): Promise<void> {
-    // Compare the timelines: a standby that still needs pg_rewind also streams now and then, but on an old timeline.
+    // A standby that still needs pg_rewind can stream briefly, but on an old timeline. So also compare the timelines.
     const sql = `SELECT CASE WHEN pg_is_in_recovery()
         THEN (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming')
         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
@@ -118,7 +119,8 @@ export class Cluster {
   async primary(): Promise<DatabaseHost> {
     const [row] = await this.askAsClient('SELECT host(inet_server_addr()) AS address');
     const found = databaseHosts.find((host) => this.#addressOf(host) === row?.['address']);
-    if (found === undefined) throw new Error(`PgBouncer connects to ${String(row?.['address'])}`);
+    if (found === undefined)
+      throw new Error(`PgBouncer connects to an unknown host: ${String(row?.['address'])}`);
     return found;
   }
 
@@ -160,7 +162,7 @@ export class Cluster {
       this.#signal.throwIfAborted();
       if (performance.now() > deadline) {
         throw new PlaygroundError(
-          `after ${limitMs / 1_000} s, this is still not true: ${what} (${String(found)})`,
+          `timed out after ${limitMs / 1_000} s while waiting until ${what} (last result: ${String(found)})`,
         );
       }
       await delay(200);
@@ -287,7 +289,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
       'api-token-file': this.#path('password'),
       'failover-api-endpoints': databaseHosts.map((name) => `${this.#addressOf(name)}:${ports.api}`),
       'http-address': 'off',
-      // Every `pgcm supervise` expects a PgBouncer beside it. Here, all hosts share one.
+      // Every `pgcm supervise` expects a PgBouncer beside it. In the demo, they all use the PgBouncer on app01.
       'proxy-socket': this.#path('app01', 'proxy.sock'),
       'pgbouncer-socket-dir': this.#path('app01'),
       'pgbouncer-port': ports.pgbouncer,

@@ -17,7 +17,8 @@ installs nothing.
 
 Options
   --keep         keep the cluster, and show commands that you can try
-  --pacemaker    show a switchover in a Pacemaker cluster instead; needs root. More options: --pacemaker --help
+  --pacemaker    show a switchover in a Pacemaker cluster instead; needs root.
+                 To list the options of that demo, run: npm run demo -- --pacemaker --help
   --help         show this text
 
 Exit status

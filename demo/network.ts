@@ -1,7 +1,7 @@
 import { createServer, type Server } from 'node:net';
 
 /**
- * 256 loopback addresses that no other demo and no other test uses. Each host of a cluster has its own address. So all
+ * A range of 256 loopback addresses, reserved for one demo or test. Each host of a cluster has its own address. So all
  * hosts can use the same ports, as real hosts do.
  */
 export class Network {
@@ -16,7 +16,7 @@ export class Network {
   static async claim(): Promise<Network> {
     for (let i = 1; i < 255; i += 1) {
       const prefix = `127.77.${i}`;
-      // The listening socket acts as a lock on this address range. The kernel releases it when the process exits.
+      // The listening socket acts as a lock on this address range. The kernel closes the socket when the process exits.
       const claim = await listen(`${prefix}.254`, 4_999);
       if (claim !== undefined) return new Network(prefix, claim.unref());
     }

@@ -36,8 +36,8 @@ export async function findPrograms(tell: (line: string) => void, signal: AbortSi
 }
 
 /**
- * Looks for each program on this machine first, then in the folder `unpacked`. @returns undefined if a program is
- * missing
+ * Looks for each program on this machine first, then in the folder `unpacked`.
+ * @returns undefined if a program is missing
  */
 function look(unpacked: string): Programs | undefined {
   const find = (paths: readonly string[]): string | undefined =>

@@ -31,7 +31,8 @@ for (const host of databaseHosts) {
   await killProcesses(join(folder, host, 'data'), limitMs, AbortSignal.timeout(limitMs));
 }
 rmSync(folder, { recursive: true });
-// A demo that was started as root may have run from a temporary copy of the checkout (scripts/lib/ordinary-user.mjs).
+// A demo that was started as root may have run from a temporary copy of the checkout (see
+// scripts/lib/ordinary-user.mjs). Remove that copy, too.
 const code = packageFile();
 if (basename(code).startsWith('pgcm-copy-')) rmSync(code, { recursive: true });
 

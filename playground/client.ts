@@ -60,7 +60,7 @@ export class Playground {
     return cluster === 'pacemaker' ? agent : undefined;
   }
 
-  /** The version of PostgreSQL on the nodes, and its folders. */
+  /** The PostgreSQL version on the nodes, and the paths of its programs and data directory. */
   get postgres(): PostgresPlaces {
     return postgresPlaces(chooseRelease(readWorldConfig(this.paths.config).release, {}));
   }
@@ -93,7 +93,7 @@ export class Playground {
 
   /**
    * Switch a host on. Resolves as soon as the host's start script is running, without waiting for the host's services.
-   * Once the script has started them all, status() reports `started` for this host.
+   * Once the script has started all services, status() reports `started` for this host.
    */
   async start(host: string): Promise<void> {
     await this.ask({ command: 'start', host });

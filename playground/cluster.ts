@@ -57,8 +57,8 @@ async function missingReplication(
   if (Number(streaming) < standbys)
     return `the standbys to stream from ${primary.name} (${streaming ?? ''} of ${standbys} are streaming)`;
   if (standbys > 0 && view.synchronous && hasSynchronous !== 't') return 'a synchronous standby';
-  // The cluster manager checks the standbys only every few seconds. It does not promote a standby that it has not
-  // checked yet.
+  // The cluster manager checks the standbys only every few seconds. A standby can be promoted only after it has been
+  // checked.
   if (standbys > 0 && !view.promotable.some((name) => name !== primary.name))
     return 'the cluster manager to allow the promotion of a standby';
   return undefined;
@@ -93,8 +93,8 @@ async function missingBouncers(playground: Playground, primary: HostStatus): Pro
       const result = await playground
         .exec(client.name, ['psql', '-XAtc', query, target], { timeoutMs: lookTimeoutMs })
         .catch(messageOf);
-      // If exec() threw, `result` is the error message. For example, psql times out if the proxy is holding its
-      // clients.
+      // If exec() threw, `result` is the error message. For example, exec() throws a timeout error if pgcm proxy makes
+      // psql wait in PgBouncer.
       if (typeof result === 'string') return `${name}: ${result}`;
       if (result.status !== 0) return `${name}: ${lastLine(result)}`;
       const [server = '', recovering] = result.stdout.trim().split('|');

@@ -59,7 +59,7 @@ export async function installFromCondaForge(
       'micromamba',
       [
         ...['create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge'],
-        // --relocate-prefix makes the programs look for their files where playground hosts mount them.
+        // With --relocate-prefix, the programs look for their files under `mountedAt`, their path on the hosts.
         ...['--prefix', prefix, '--relocate-prefix', packages[name].mountedAt(version), `${name}=${version}`],
       ],
       { timeoutMs: downloadDeadlineMs, signal },

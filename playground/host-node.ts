@@ -10,8 +10,8 @@ import { releaseOfThisRoot, type Release } from './release.js';
 export const nodeVersion = '24';
 
 /**
- * Installs conda-forge's Node.js for the playground hosts, and returns its folder. If micromamba is not installed, the
- * hosts use the Node.js that runs this process.
+ * Installs conda-forge's Node.js for the playground hosts, and returns its folder. If that Node.js is not cached and
+ * micromamba is missing, returns the folder of the Node.js that runs this process.
  */
 export async function nodeForHosts(release: Release, request: CondaRequest): Promise<string> {
   const installed = await installFromCondaForge('nodejs', nodeVersion, request);
@@ -19,7 +19,7 @@ export async function nodeForHosts(release: Release, request: CondaRequest): Pro
   const { variables } = process.config as { variables: { node_shared?: boolean } };
   if (release.name !== releaseOfThisRoot() && variables.node_shared === true) {
     throw new PlaygroundError(
-      `Hosts on Debian ${release.name} cannot run ${process.execPath}, because it is linked against shared libraries on this machine.` +
+      `Hosts on Debian ${release.name} cannot run ${process.execPath}, because this Node.js binary needs the shared libraries of this machine.` +
         ' Install micromamba, use Node.js from nodejs.org, or choose the Debian release of this machine.',
     );
   }

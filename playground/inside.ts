@@ -14,8 +14,8 @@ export interface InsideOptions {
  * Starts a command on one of the playground's simulated hosts, by entering the namespaces of the host's PID 1. This
  * works without sshd or a similar server.
  *
- * nsenter does not forward signals. So this function overrides kill() on the returned process to signal the command
- * directly.
+ * nsenter does not forward signals. So kill() on the returned process is overridden: it sends the signal to the
+ * command, not to nsenter.
  * @param world the PID of the playground's init process, in the PID namespace of this machine
  * @param init the PID of the host's init process, in the PID namespace of the playground
  */

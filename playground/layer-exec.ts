@@ -18,7 +18,7 @@ import { endWorld } from './world-process.js';
 import { writeWorldConfig } from './world-config.js';
 import { chooseRelease } from './release.js';
 
-/** Of the caller's environment variables, runInLayer() passes on only these, which the tests need. */
+/** The environment variables that runInLayer() passes from the caller to the command. The tests need them. */
 const handedOn = /^(CI|NODE_OPTIONS|FORCE_COLOR|NO_COLOR|TERM|PGCM_.*)$/;
 
 interface LayerUse {
@@ -38,9 +38,9 @@ export async function prepareLayer(use: LayerUse): Promise<void> {
 
 /**
  * Run a command in a temporary root file system that contains the layer's packages. The only network interface is
- * loopback, and the checkout is mounted read-only at /opt/pgcm. The command inherits stdin, stdout and stderr. When it
- * exits or is aborted, its processes, mounts and files are removed. If this process is killed, the kernel kills the
- * command too, and the next call removes the files.
+ * loopback, and the checkout is mounted read-only at /opt/pgcm. The command inherits stdin, stdout and stderr. When the
+ * command exits or is aborted, its processes, mounts and files are removed. If this Node.js process is killed, the
+ * kernel kills the command too. The next call of runInLayer() then removes the leftover files.
  * @returns the exit status, as in a shell
  */
 export async function runInLayer(argv: readonly string[], use: LayerUse): Promise<number> {
@@ -68,7 +68,7 @@ export async function runInLayer(argv: readonly string[], use: LayerUse): Promis
     mkdirSync(layerWork);
     const variables = Object.entries(use.environment).filter(([name]) => handedOn.test(name));
     const child = spawn(
-      // When this process exits for any reason, the kernel kills the `unshare` process, and the command with it.
+      // With --pdeathsig, the kernel kills `unshare` and the command if this Node.js process exits for any reason.
       'setpriv',
       [
         ...[

@@ -22,9 +22,10 @@ import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
  * The "layer" is an overlayfs layer with the installed Debian packages. All hosts of the playground share it. The
- * "seed" is a prepared data directory, which each new Postgres node copies. If the hosts run the same Debian release as
- * this machine, the layer sits on top of this machine's root file system. For another release, mmdebstrap first creates
- * a root file system. The cache folder contains:
+ * "seed" is a prepared data directory, which each new Postgres node copies.
+ *
+ * If the hosts run the same Debian release as this machine, the layer sits on top of this machine's root file system.
+ * Otherwise, the layer sits on top of a root file system that mmdebstrap creates. The cache folder contains:
  *
  *     layers/KEY/upper     the files that apt-get changed
  *     layers/KEY/work/ID   a work folder for each running playground
@@ -47,8 +48,8 @@ export interface Layer {
 export interface LayerRequest {
   readonly cache: string;
   /**
-   * A file in the repository that lists packages to install in addition to docker/packages.txt. The cache has a folder
-   * for each such file.
+   * A file in the repository that lists packages to install in addition to docker/packages.txt. Each of these package
+   * lists gets its own cache folder.
    */
   readonly packages?: string | undefined;
   readonly release: Release;
@@ -60,7 +61,7 @@ export interface LayerRequest {
 /** Part of the cache key. Increase it to force a new layer after you have changed what layer-build.sh installs. */
 const recipe = 3;
 const hostPackages = 'docker/packages.txt';
-/** Each cache folder keeps this many layers and this many seeds. */
+/** How many of the newest layers stay in each cache folder. The same limit applies to seeds. */
 const keptInCache = 3;
 const aptDeadlineMs = 30 * 60_000;
 const seedDeadlineMs = 3 * 60_000;
@@ -112,7 +113,7 @@ async function currentLayer(request: LayerRequest): Promise<string> {
     if (existsSync(join(folder, key))) return key;
     await buildLayer(join(folder, key), request);
     removeOld(folder);
-    // Check again, because the packages of this machine may have changed during the build.
+    // Compute the key again. It depends on this machine's packages, which may have changed during the build.
   }
 }
 
@@ -132,8 +133,8 @@ export async function lockCache(
 }
 
 /**
- * The name of the layer's folder in the cache. This name is a hash of everything that the layer depends on. A layer
- * on top of this machine's root file system also depends on the packages installed there.
+ * The name of the layer's folder in the cache. This name is a hash of everything that the layer depends on. If the
+ * layer sits on top of this machine's root file system, the hash includes this machine's installed packages.
  */
 async function keyOfLayer(request: LayerRequest): Promise<string> {
   const { release, signal } = request;
@@ -176,8 +177,8 @@ function seedSources(): string[] {
 }
 
 /**
- * The WAL segment size in MB. The tests use small segments, because each promotion adds a segment and pg_rewind copies
- * them all. The benchmarks use PostgreSQL's default.
+ * The WAL segment size in MB. The tests use small segments to save time: each promotion adds a segment, and pg_rewind
+ * copies all segments. The benchmarks use PostgreSQL's default.
  */
 function walSegment(): string {
   return process.env['PGCM_WAL_SEGMENT'] ?? '16';
@@ -212,8 +213,8 @@ async function buildLayer(directory: string, request: LayerRequest): Promise<voi
   if (status === 3) {
     rmSync(building, { recursive: true, force: true });
     throw new PlaygroundError(
-      `The package cache ${cache} cannot hold the upper layer of an overlay. Probably this folder is on an overlay or on` +
-        ' a network file system.' +
+      `The package cache ${cache} is on a file system that overlayfs cannot use as its upper layer.` +
+        ' It is probably a network file system, or is itself an overlay.' +
         ' Set PGCM_PLAYGROUND_CACHE to a folder on a local disk.',
     );
   }
@@ -270,7 +271,7 @@ export async function runBuildScript(
   { paths, log, signal, timeoutMs, logFile }: BuildOptions,
 ): Promise<number> {
   const child = spawn(
-    // If this Node.js process exits for any reason, the kernel kills `unshare`, and the script with it.
+    // With --pdeathsig, the kernel kills `unshare` and the script if this Node.js process exits for any reason.
     'setpriv',
     [
       '--pdeathsig',
@@ -320,8 +321,8 @@ export function baseOf(layer: string): string {
 }
 
 /**
- * Deletes the layers or seeds that no playground is using, except the newest few. Those stay because a developer might
- * switch between Git branches that need different packages.
+ * Deletes the old layers or seeds in `folder`, unless a playground is using them. The newest `keptInCache` entries
+ * always stay, because a developer might switch between Git branches that need different packages.
  */
 function removeOld(folder: string): void {
   const used = new Set(layerUsers().flatMap(({ directory }) => cacheFoldersOf(directory)));

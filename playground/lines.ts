@@ -2,8 +2,8 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 /**
- * Calls `callback` for each line of a stream. The caller must handle errors on the stream itself. readline emits each
- * of these errors a second time, so it gets a no-op error handler. Without one, the process would crash.
+ * Calls `callback` for each line of a stream. The caller must add an error handler to the stream. The readline
+ * interface emits every stream error again, which would crash the process. So onLine() ignores these duplicates.
  */
 export function onLine(stream: Readable, callback: (line: string) => void): void {
   createInterface(stream).on('line', callback).on('error', ignore);

@@ -5,7 +5,7 @@ import { killGroup, toolEnvironment } from './exec.js';
 
 export interface Lock {
   readonly holder: number | undefined;
-  /** Aborted when the process that holds the lock exits, for example because `playground down` killed it. */
+  /** This signal is aborted when the lock-holding process exits, for example because `playground down` killed it. */
   readonly lost: AbortSignal;
   release(): void;
 }

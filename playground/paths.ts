@@ -23,8 +23,8 @@ export interface PlaygroundPaths {
   /** Mount point of the playground's tmpfs. Outside the playground's mount namespace, this folder is empty. */
   readonly world: string;
   /**
-   * A command-line argument by which the playground's `down` command finds processes. It marks every process that holds
-   * a lock of the playground or keeps its namespaces alive.
+   * A command-line argument that identifies the playground's processes, so that `down` can find them. A process has
+   * this argument if it holds one of the playground's locks, or keeps the playground's namespaces alive.
    */
   readonly marker: string;
 }

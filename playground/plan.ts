@@ -14,7 +14,7 @@ export interface HostPlan {
   readonly address: string;
 }
 
-/** The address ranges have room for this many hosts of each kind. */
+/** The maximum number of hosts of each kind. The address ranges have room for this number. */
 export const maxHosts = 9;
 
 /** @returns Postgres nodes first, then application hosts, then one client host */

@@ -1,5 +1,5 @@
-// Checks whether this machine can run a playground. Plain JavaScript without dependencies, because it runs before
-// `npm ci` and before the project is compiled.
+// Checks whether this machine can run a playground. This file is plain JavaScript without dependencies, because it runs
+// before `npm ci` and before the project is compiled.
 import { spawnSync } from 'node:child_process';
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -34,7 +34,7 @@ const capabilities = [
 
 /**
  * Each playground host uses an overlay of this machine's root file system. The overlay does not include other mounts,
- * so these folders must be on the root file system.
+ * so the folders below must not be separate mounts.
  */
 const partsOfRoot = ['/usr', '/etc', '/var', '/var/lib', '/opt', '/bin', '/lib', '/sbin'];
 
@@ -115,7 +115,8 @@ function checkRights() {
   ]);
   if (probe !== '') return [`This machine cannot create namespaces: ${probe}`];
   if (!inPath('ip')) return [];
-  // A playground needs bridge and veth network devices. The host of a container may lack their kernel modules.
+  // A playground needs bridge and veth network devices. In a container, the kernel modules for these devices may be
+  // missing.
   const links = [
     { kind: 'bridge', args: [] },
     { kind: 'veth', args: ['peer', 'name', 'probe1'] },

@@ -14,8 +14,8 @@ export interface MarkedProcess {
 }
 
 /**
- * These are the only programs to which the playground passes a marker. Other programs, such as an editor, can have the
- * same text in their arguments, but `npm run playground -- down` must not kill them.
+ * These are the only programs to which the playground passes a marker. Another program, such as an editor, may happen
+ * to have the marker in its arguments. `npm run playground -- down` must not kill that program.
  */
 const markedPrograms = new Set(['unshare', 'sh', 'flock']);
 
@@ -33,8 +33,8 @@ export function findMarked(marker?: string): MarkedProcess[] {
 }
 
 /**
- * Returns the name and state folder of everything that is using a layer (a cached set of installed Debian packages):
- * running playgrounds, and commands that run inside a layer.
+ * Finds the running playgrounds and `layer exec` commands, and returns the name and state folder of each. All of them
+ * use a layer (a cached set of installed Debian packages).
  */
 export function layerUsers(): { name: string; directory: string }[] {
   return findMarked()
@@ -75,8 +75,8 @@ function describe(pid: number): MarkedProcess | undefined {
 /**
  * Kills every process with this marker and waits until all are gone.
  *
- * PID 1 of each namespace is killed first. Its parent (`unshare`) then reaps it and exits. If a parent does not exit,
- * the loop kills it later. The loop also finds processes that are forked in the meantime, because they inherit the
+ * PID 1 of each namespace is killed first. Its parent, `unshare`, then reaps it and exits. The loop kills any remaining
+ * `unshare` in a later round. The loop also finds processes that are forked in the meantime, because they inherit the
  * marker.
  * @param keep PID of a process that must not be killed
  * @returns how many processes were killed

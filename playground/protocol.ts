@@ -21,9 +21,9 @@ export interface HostStatus {
   /** Why the host is off. */
   readonly reason?: string;
   /**
-   * Whether the cluster has fenced this host (switched off its power) since the last start of the host. In a cluster
-   * with fencing, wait until this value is true before you restart a killed host. Otherwise, a pending fencing request
-   * could switch the host off again.
+   * Whether the cluster has fenced (powered off) this host since the host last started. If you kill a host in a cluster
+   * with fencing, restart the host only after `fenced` has become true. Otherwise, a pending fencing request could
+   * switch the host off again.
    */
   readonly fenced: boolean;
   /** The PID of the host's init process, in the PID namespace of the playground. */

@@ -12,7 +12,7 @@ const lockFile = '/var/lib/postgresql/tmp/PGSQL.lock';
 
 const primaryWithinMs = 30_000;
 const startedWithinMs = 60_000;
-/** If Pacemaker does not list a node as a standby within this time, assume that the stock agent refuses to start it. */
+/** If a node is not a standby after this time, assume that the stock agent refuses to start PostgreSQL there. */
 const standbyWithinMs = 10_000;
 const stoppedWithinMs = 30_000;
 const copiedWithinMs = 120_000;
@@ -23,10 +23,10 @@ const maxReadmissions = 3;
 const pollMs = 200;
 
 /**
- * Lets old primaries start again as standbys after a planned switchover. After a demotion, the stock agent leaves
- * PGSQL.lock on the old primary and refuses to start PostgreSQL until somebody deletes the file. Deleting the file is
- * safe after a planned switchover, because the new primary has all writes of the old primary. After an unplanned
- * failover, an administrator must check for missing writes before deleting the file.
+ * After a planned switchover, allows each old primary to start again as a standby. After a demotion, the stock agent
+ * leaves PGSQL.lock on the old primary and refuses to start PostgreSQL until somebody deletes the file. Deleting the
+ * file is safe after a planned switchover, because the new primary has all writes of the old primary. After an
+ * unplanned failover, an administrator must check for missing writes before deleting the file.
  *
  * @returns the nodes on which the file was deleted
  */
@@ -58,8 +58,8 @@ async function readmit(playground: Playground, name: string, via: string): Promi
 }
 
 /**
- * Waits until crm_mon shows the primary, which happens a moment after the promotion. rejoin() must know which node to
- * skip: the running primary has a lock file too, and must keep it.
+ * Waits until crm_mon shows the new primary, a moment after the promotion. rejoin() must skip that node, because the
+ * running primary also has a lock file and must keep it.
  */
 async function waitForPrimary(playground: Playground, node: string): Promise<string> {
   const deadline = performance.now() + primaryWithinMs;
@@ -84,10 +84,10 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
 }
 
 /**
- * Makes the node `lost` a standby again after an unplanned failover. Its data may contain transactions that no other
- * node has. pgcm and Patroni repair such data by themselves. The stock agent keeps PostgreSQL down on the old primary,
- * and on a standby that had received more WAL than the promoted standby. On such a node, this function copies the data
- * again from the new primary.
+ * Makes the node `lost` a standby again after an unplanned failover. This node may have transactions that no other node
+ * has. pgcm and Patroni repair the node by themselves, but the stock agent does not. The stock agent refuses to start
+ * PostgreSQL on the old primary, and on any standby that was ahead of the new primary. In these two cases, this
+ * function replaces the node's data with a base backup of the new primary.
  *
  * @returns whether this function copied the data
  */
@@ -121,8 +121,8 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Lift the
   // ban.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
-  // One readmit() may not be enough. Pacemaker may still be busy with a start that began during the copy. When that
-  // start fails, Pacemaker keeps PostgreSQL down again.
+  // readmit() may have to be repeated. Pacemaker may have tried to start PostgreSQL during the copy. If that attempt
+  // fails after readmit(), Pacemaker blocks PostgreSQL on this node again.
   for (let tries = 1; tries <= maxReadmissions; tries++) {
     await readmit(playground, lost, primary.name);
     if (await streams(playground, lost, primary.name)) return true;
@@ -164,7 +164,9 @@ async function waitUntil(condition: string, withinMs: number, isTrue: () => Prom
   const deadline = performance.now() + withinMs;
   while (!(await isTrue())) {
     if (performance.now() > deadline)
-      throw new PlaygroundError(`rebuild: after ${withinMs / 1_000} s this is still not true: ${condition}`);
+      throw new PlaygroundError(
+        `rebuild: timed out after ${withinMs / 1_000} s while waiting until ${condition}`,
+      );
     await delay(pollMs);
   }
 }

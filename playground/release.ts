@@ -20,8 +20,8 @@ export interface PostgresPlaces {
 }
 
 /**
- * Returns the release named by `asked`, or else by PGCM_RELEASE, or else by /etc/os-release. Throws a PlaygroundError
- * (exit status 2) if docker/releases.txt does not list this release.
+ * Returns the Debian release for the hosts. Its name comes from `asked`, PGCM_RELEASE or /etc/os-release, in this order
+ * of priority. Throws a PlaygroundError (exit status 2) if docker/releases.txt does not list the name.
  */
 export function chooseRelease(asked: string | undefined, environment: NodeJS.ProcessEnv): Release {
   const named = asked ?? environment['PGCM_RELEASE'];

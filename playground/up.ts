@@ -22,7 +22,7 @@ export interface UpOptions {
   readonly nodes?: number | undefined;
   /** The cluster manager. The default is 'pacemaker'. */
   readonly cluster?: ClusterName | undefined;
-  /** Number of application hosts. The range is 0 to 9 (default 1). With Patroni, it is 1 to 9 (default 2). */
+  /** Number of application hosts. With Patroni: 1 to 9 (default 2). Otherwise: 0 to 9 (default 1). */
   readonly apps?: number | undefined;
   /** Whether a power loss discards unsynced writes ('losing') or not ('keeping', the default). */
   readonly disks?: DiskKind | undefined;
@@ -36,8 +36,8 @@ export interface UpOptions {
    */
   readonly release?: string | undefined;
   /**
-   * Path of the checkout from which the hosts run pgcm. It must already be built. The default is the checkout that
-   * contains this program.
+   * Path of the checkout from which the hosts run pgcm. That checkout must already be built. The default is the
+   * checkout that contains this program.
    */
   readonly repository?: string | undefined;
   /** The resource agent that runs PostgreSQL. Only with Pacemaker. The default is 'pgcm'. */
@@ -131,7 +131,7 @@ export async function bringUp(
       hosts.map(({ name }) => name),
       log,
     );
-    // If the signal was aborted, its reason explains more than the error of the interrupted call.
+    // After an abort, throw `signal.reason`. It is more informative than the error from the interrupted call.
     const why: unknown = signal.aborted ? signal.reason : error;
     if (options.keepOnFailure !== true) await endWorld(paths);
     throw why;
@@ -146,7 +146,7 @@ function inRange(option: string, value: number, least: number): number {
   throw new PlaygroundError(`${option}: ${value} is not a whole number from ${least} to ${maxHosts}`, 2);
 }
 
-/** Takes the playground's lock. Fails if another `up` is starting this playground, or if it is already up. */
+/** Takes the playground's lock. Fails if the playground is already running, or if another `up` is starting it. */
 async function takeName(paths: PlaygroundPaths): Promise<Lock> {
   makePrivate(paths.directory);
   const lock = await takeLock(paths.lock, paths.marker, false);
@@ -182,7 +182,9 @@ async function waitForHosts(paths: PlaygroundPaths, signal: AbortSignal): Promis
   }
 }
 
-/** Asks the playground's daemon (world/main.ts) for its status. Returns undefined if it is not listening yet. */
+/**
+ * Asks the playground's daemon (world/main.ts) for its status. Returns undefined if the daemon is not listening yet.
+ */
 async function askOnceThere(paths: PlaygroundPaths, signal: AbortSignal): Promise<WorldStatus | undefined> {
   try {
     return await ask(paths, { command: 'status' }, 5_000, signal);

@@ -27,17 +27,16 @@ export interface WorldConfig {
   readonly powerSocket: string;
   readonly repository: string;
   /**
-   * Path of the script that starts the services of a host, relative to the checkout. The script runs as PID 1 of the
-   * host.
+   * The script that starts the services of a host, and runs as its PID 1. The path is relative to the checkout.
    */
   readonly start: string;
   /** The folder of the Node.js that the hosts use. It contains bin/node. */
   readonly node: string;
-  /** Folder in the package cache that contains the Debian packages of the hosts (see layer.ts). */
+  /** The folder that contains the installed Debian packages of the hosts. It is in the package cache (see layer.ts). */
   readonly layer: string;
   /**
-   * Folder in the package cache with a ready-made PostgreSQL data directory. New Postgres nodes start from a copy of
-   * it.
+   * Folder in the package cache with a ready-made PostgreSQL data directory. Each new Postgres node starts with a copy
+   * of that data directory.
    */
   readonly seed: string;
   /** Code name of the Debian release that the hosts run. */
@@ -48,8 +47,8 @@ export interface WorldConfig {
   /** Used only with Patroni. */
   readonly patroni: PatroniSettings;
   /**
-   * The workdir for the overlayfs mount of the folder `layer`. It must be on the same file system as `layer`, and no
-   * other mount may use it.
+   * The workdir for the overlayfs mount of the folder `layer`. The workdir must be on the same file system as `layer`,
+   * and must not be shared with another mount.
    */
   readonly layerWork: string;
   readonly disks: DiskKind;

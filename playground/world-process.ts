@@ -49,7 +49,7 @@ export function startWorld(paths: PlaygroundPaths, config: WorldConfig): void {
 }
 
 /**
- * Kill all processes of this playground, whatever state it is in, and delete its files.
+ * Kill all processes of this playground, and delete its files. This works in any state of the playground.
  * @returns false if there was no such playground
  */
 export async function endWorld(paths: PlaygroundPaths): Promise<boolean> {
@@ -77,7 +77,8 @@ function removeLayerWork(paths: PlaygroundPaths): void {
   try {
     rmSync(readWorldConfig(paths.config).layerWork, { recursive: true, force: true });
   } catch (error) {
-    // If the configuration file is missing or incomplete, `playground up` was killed before it created `layerWork`.
+    // A missing or incomplete configuration file means that `playground up` was killed before it created `layerWork`.
+    // So there is nothing to delete.
     if (error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'ENOENT') return;
     throw error;
   }

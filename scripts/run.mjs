@@ -38,7 +38,8 @@ Arguments of npm test
   all            every test; takes about half an hour
   PART           one or more of: lint, unit, model, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
-                 releases (the contract tests and a switchover on Debian 13 if you use Debian 12, and vice versa)
+                 releases (runs contract tests and a switchover on the other Debian release: 13 if you use 12, and
+                 12 if you use 13)
   PATTERN        a regular expression. Only the test files whose name matches are run. If no file name matches, only
                  the tests whose name matches are run.
   If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1.

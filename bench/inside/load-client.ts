@@ -7,11 +7,14 @@ import { firstWritable } from './multi-host.js';
 /** The size of each client's range of row ids. Separate ranges keep the ids unique. */
 const idsPerClient = 10_000_000;
 /**
- * The pause after a failed attempt to connect. A refused connection fails immediately. Without the pause, the client
- * would use all its CPU time for new attempts.
+ * The pause after a failed attempt to connect. A refused connection fails immediately, so without this pause the client
+ * would reconnect in a busy loop.
  */
 const reconnectPauseMs = 50;
-/** A client that knows several hosts skips a dead host after 2 s, like libpq with connect_timeout=2 and keepalives. */
+/**
+ * Settings for a client that has a list of hosts. The client skips a dead host after 2 s, as libpq does with
+ * connect_timeout=2 and keepalives.
+ */
 const choosing: ClientConfig = {
   connectionTimeoutMillis: 2_000,
   keepAlive: true,
@@ -99,8 +102,8 @@ export class LoadClient {
       const warning = this.#warning as string | undefined;
       if (warning !== undefined) this.#failed('statement', sent, new Error(warning), id);
       else this.emit({ kind: 'ack', client: this.number, id, sent, done: machineClock() });
-      // The connection can close right after a successful answer. That counts as a lost connection, not a failed
-      // insert.
+      // The connection may have closed right after the server answered. Record this as a lost connection, not as a
+      // failed insert.
       this.#reportLostConnection();
     } catch (error) {
       this.#failed('statement', sent, error, id);
@@ -130,7 +133,8 @@ export class LoadClient {
   #lost(connection: Client, error: Error): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
-    // The running statement usually fails, too. Then only the failed statement is recorded.
+    // If a statement is running, let #insert() record the failure. The statement usually fails together with the
+    // connection, and the two must count as one failure.
     if (this.#inFlight) this.#lostMeanwhile = error;
     else this.#failed('idle', machineClock(), error);
   }
@@ -150,8 +154,8 @@ export class LoadClient {
 }
 
 /**
- * Half of the statements use the simple protocol. The other half use the extended protocol with unnamed prepared
- * statements, because PgBouncer 1.18 does not support named ones in transaction pooling.
+ * Half of the statements use the simple protocol, and half use the extended protocol. The prepared statements are
+ * unnamed, because PgBouncer 1.18 does not support named prepared statements in transaction pooling.
  */
 function statement(table: string, id: number, client: number): [string, unknown[]?] {
   const insert = `insert into ${table} (id, client) values`;
@@ -159,8 +163,8 @@ function statement(table: string, id: number, client: number): [string, unknown[
 }
 
 /**
- * Whether the connection still works after this error. It survives an ERROR from the server, but not a FATAL, a timeout
- * or a socket error.
+ * Whether the connection still works after this error. A connection survives an ERROR from the server. It does not
+ * survive a FATAL, a timeout or a socket error.
  */
 function survives(error: unknown): boolean {
   return (error as { severity?: string }).severity === 'ERROR';

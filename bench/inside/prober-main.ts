@@ -42,7 +42,7 @@ async function look(): Promise<ProbeRecord> {
       'select pg_is_in_recovery() as recovering',
     );
     if (rows[0]?.recovering !== false) return { kind: 'recovery', at: machineClock() };
-    // One insert is enough. Only the time of the first acknowledged insert matters.
+    // Insert only when the server has just become writable. The benchmark needs only the time of this first insert.
     if (last !== 'writable') await connection.query(`insert into ${config.table} default values`);
     return { kind: 'writable', at: machineClock() };
   } catch (error) {

@@ -9,13 +9,13 @@ import type { Put } from '../route-figures.js';
 import type { Acknowledgements } from './acknowledgements.js';
 
 /**
- * A proxy has this much time to apply a new route (the address of the primary). The route counts as missed if the proxy
- * has applied neither this route nor a newer one by then.
+ * A proxy has this much time to apply a new route (the address of the primary) or any later route. If the proxy takes
+ * longer, the route counts as missed.
  */
 export const limitMs = 10_000;
 /**
- * Once all proxies have confirmed a route, or `limitMs` has passed, the benchmark sleeps this long before it publishes
- * the next route.
+ * The pause before the benchmark publishes the next route. The pause begins when all proxies have confirmed the
+ * previous route, or after `limitMs` at the latest.
  */
 const restMs = 300;
 /** The benchmark ends by publishing this many routes in quick succession. */
@@ -74,7 +74,8 @@ export class RoutePuts {
 
   async #one(inBurst: boolean): Promise<void> {
     const { etcd, routes, signal } = this.#parts;
-    // Wait until etcd has a leader, so that the measurement does not include the election.
+    // Retry this read until it succeeds, which shows that etcd has a leader. This keeps a leader election out of the
+    // measurement.
     const now = await this.#answered(() => routes.read(signal));
     const expected = now.kind === 'missing' ? 0n : now.kind === 'bad' ? now.revision : now.route.revision;
     this.#count += 1;

@@ -23,8 +23,8 @@ import { limitMs, RoutePuts } from './route-puts.js';
 import { etcdOptions, followed, warningsOnly } from './simulated-proxy.js';
 
 /**
- * The load that the proxies cause while the cluster is idle. Except for etcd_puts, each figure is the sum over all etcd
- * members, or over all proxies.
+ * The load that the proxies cause while the cluster is idle. proxies_cpu_s_per_min is the sum over all proxies. The
+ * etcd figures are sums over all etcd members, except for etcd_puts.
  */
 export interface IdleCost {
   readonly seconds: number;

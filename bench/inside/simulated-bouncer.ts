@@ -14,9 +14,9 @@ const loginRetryOfFile = '15';
 
 /**
  * Behaves like the admin console of a PgBouncer with one database and no clients. RELOAD reads the config file. PAUSE
- * and RESUME write a file and read it back, so that they take some time, as with a real PgBouncer. Many simulated
- * PgBouncers and their proxies share one process, so CPU time is scarce. The file operations are synchronous because
- * that is cheapest.
+ * and RESUME write a file and read it back, so that they take some time, as with a real PgBouncer.
+ * The file operations are synchronous, because synchronous calls need less CPU time. CPU time is scarce here: many
+ * simulated PgBouncers and their proxies share one process.
  */
 export class SimulatedBouncer implements Bouncer {
   #databases: readonly BouncerDatabase[] = [];

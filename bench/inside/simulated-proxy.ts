@@ -25,8 +25,8 @@ const bouncerTimeout = 5_000;
 const retryInterval = 3_000;
 
 /**
- * A `pgcm proxy` with its own etcd client and a simulated PgBouncer, but without the Unix socket for requests from
- * `pgcm supervise`.
+ * A `pgcm proxy` with its own etcd client and a simulated PgBouncer. Unlike a real proxy, it has no Unix socket for
+ * requests from `pgcm supervise`.
  */
 export class SimulatedProxy implements Service {
   private constructor(

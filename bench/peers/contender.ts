@@ -10,13 +10,14 @@ export interface Contender {
   readonly name: string;
   /** The options with which the test cluster (the playground) is started. */
   readonly up: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead'>;
-  /** The Debian packages whose versions the benchmark report lists, in addition to PostgreSQL's. */
+  /** The benchmark report lists the versions of these Debian packages. It always lists PostgreSQL's version, too. */
   readonly packages: readonly string[];
   readonly methods: readonly ConnectionMethod[];
   /** Waits until the cluster works. Call this after its hosts have been powered on. */
   begin(playground: Playground, signal: AbortSignal): Promise<void>;
   /**
-   * Runs a planned switchover the way the manager's documentation recommends. @throws Refused if the manager refuses
+   * Runs a planned switchover, as recommended in the cluster manager's documentation.
+   * @throws a `Refused` error if the cluster manager refuses the switchover
    */
   move(playground: Playground, primary: HostStatus, signal: AbortSignal): Promise<void>;
   /** Waits until the cluster is healthy again after a switchover. */
@@ -54,10 +55,9 @@ export function multiHost(nodes: readonly HostStatus[], clients: number): readon
 }
 
 /**
- * Makes TCP connections to a dead node fail after a few seconds. In libpq, the connection parameter
- * tcp_user_timeout=3000 does this. The benchmark's driver has no such parameter, so this function lowers the sysctl
- * tcp_retries2 on the client host. /proc/sys is read-only there, so the value is written through a second mount of
- * procfs.
+ * Makes TCP connections to a dead node fail after a few seconds. With libpq, you would set tcp_user_timeout=3000. The
+ * benchmark's PostgreSQL driver has no such parameter, so this function lowers the sysctl tcp_retries2 on the client
+ * host. Because /proc/sys is read-only on that host, the function writes the value through a second mount of procfs.
  */
 export async function giveUpOnSilence(playground: Playground): Promise<void> {
   const script =

@@ -131,8 +131,8 @@ async function patronictl(playground: Playground, node: string, ...args: string[
 }
 
 /**
- * Checks Patroni, PostgreSQL and HAProxy. Returns the first thing that we are still waiting for, or undefined if
- * everything is ready.
+ * Checks Patroni, PostgreSQL and HAProxy. Returns a description of the first thing that is not ready yet, or undefined
+ * if everything is ready.
  */
 async function missing(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');

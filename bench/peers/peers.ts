@@ -49,7 +49,8 @@ const retryMs = 5_000;
 const sharedPackages = ['postgresql-VERSION'];
 
 /**
- * Measures one cluster after the other, so that each has the whole machine. Prints a table of the results at the end.
+ * Measures one cluster at a time, so that the clusters do not compete for the machine. Prints a table of the results at
+ * the end.
  */
 export async function benchPeers(options: PeersOptions): Promise<PeersReport> {
   const { event, clients, only, print } = options;

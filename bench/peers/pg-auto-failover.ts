@@ -13,8 +13,8 @@ const shorterTimes = {
   primary_demote_timeout: 8_000,
 } as const;
 /**
- * A primary that is cut off from the network stops itself after this many seconds. This timeout must be shorter than
- * primary_demote_timeout, after which another node is promoted.
+ * A primary that is cut off from the network stops itself after this many seconds. The monitor promotes another node
+ * after primary_demote_timeout. The old primary must have stopped by then, so this timeout must be the shorter one.
  */
 const shorterPartitionTimeout = 5;
 
@@ -22,7 +22,7 @@ const shorterPartitionTimeout = 5;
 const monitor = 'app01';
 const beginsWithinMs = 120_000;
 const settlesWithinMs = 120_000;
-/** pg_autoctl itself gives up after 60 s. */
+/** The timeout for a pg_autoctl command. It is longer than pg_autoctl's own timeout of 60 s. */
 const commandMs = 70_000;
 
 /** pg_auto_failover with three nodes and default settings. The monitor runs on the application host. */

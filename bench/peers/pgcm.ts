@@ -14,10 +14,7 @@ const rejoinMs = 20_000;
 /** The exit status of `pgcm failover` when a check refuses the switchover. */
 const refused = 3;
 
-/**
- * Describes one setup of pgcm (native, with Patroni, or with Pacemaker) for the benchmark that compares pgcm with other
- * tools.
- */
+/** Describes one setup of pgcm for `bench peers`: native, with Patroni, or with Pacemaker. */
 export function pgcm(
   manager: Pick<Contender, 'name' | 'up' | 'packages'> & { readonly key: string; readonly title: string },
 ): Contender {

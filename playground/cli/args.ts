@@ -62,7 +62,7 @@ const optionTypes = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-/** Options that work with only one value of --cluster. */
+/** Options that require a specific --cluster. For example, --agent requires --cluster pacemaker. */
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */

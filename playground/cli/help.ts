@@ -12,12 +12,12 @@ Commands (NODE is the name of a host, for example pg01 or client01)
   psql NODE [ARGS...]  run psql as the user postgres on a Postgres node
   kill NODE            cut the power of a host; the host stops at once and closes no connections
   start NODE           switch a host on again, with the data on its disk
-  cut NODE             unplug the network cable of a host; if it is a Pacemaker node, it is then fenced, which
-                       means that its power is switched off
+  cut NODE             unplug the network cable of a host; in a Pacemaker cluster, Pacemaker then fences
+                       (powers off) an unplugged Postgres node
   heal NODE            plug the network cable of a host back in; a host that was powered off still needs \`start\`
   fencing ok|fail      'fail' breaks the fencing device, so that Pacemaker cannot power off a node;
                        'ok' repairs the device
-  layer ensure         install the Debian packages that the hosts need into the package cache, if they are missing
+  layer ensure         fill the package cache with the Debian packages for the hosts, unless they are already cached
   layer exec -- CMD    run a command in a temporary root file system with the cached packages, without a network
   purge                like \`down\`, and also delete the cached packages
 
@@ -27,16 +27,16 @@ Options (default values are in parentheses)
   --help               show this text
 
 Options of \`up\`
-  --cluster KIND       the cluster manager: pacemaker, patroni or native (pacemaker). With native, pgcm runs PostgreSQL
-                       itself. With Patroni, pgcm and PgBouncer run only on the application hosts. Otherwise, they also
-                       run on the Postgres nodes.
+  --cluster KIND       the cluster manager: pacemaker (the default), patroni or native. With native, pgcm itself runs
+                       PostgreSQL. pgcm and PgBouncer always run on the application hosts. With pacemaker or native,
+                       they also run on the Postgres nodes.
   --nodes N            number of Postgres nodes, 1 to 9 (3); they are called pg01, pg02, ...
   --apps N             number of application hosts, which are called app01, app02, ...
-                       N can be 0 to 9 (1), or with Patroni 1 to 9 (2).
-  --agent NAME         only with Pacemaker: the resource agent for PostgreSQL (default: pgcm). Use pgcm for pgcm's own
-                       agent, or stock for ocf:heartbeat:pgsql.
-  --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. synchronous_mode=false selects
-                       asynchronous replication. You can use this option several times.
+                       N is 0 to 9 (default: 1). With Patroni, N is 1 to 9 (default: 2).
+  --agent NAME         only with Pacemaker: the resource agent for PostgreSQL (default: pgcm).
+                       'pgcm' is pgcm's own agent, and 'stock' is ocf:heartbeat:pgsql.
+  --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. You can repeat this option.
+                       For asynchronous replication, use --patroni synchronous_mode=false.
   --release NAME       Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
   --installed          boot real Debian hosts with systemd, and install pgcm there as described in README.md. This
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.

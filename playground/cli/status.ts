@@ -25,8 +25,8 @@ export async function printStatus(playground: Playground, json: boolean): Promis
 }
 
 /**
- * Asks one Postgres node after another for the state of the cluster, until a node with quorum answers. If no node has
- * quorum, returns the first answer that lists an online node.
+ * Asks each Postgres node in turn for the state of the cluster, and returns the first answer that reports quorum. If no
+ * answer reports quorum, returns the first answer that lists an online node.
  */
 async function lookFromAnyNode(
   playground: Playground,

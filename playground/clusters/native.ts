@@ -18,7 +18,10 @@ export const native: ClusterKind = {
   apps: 1,
   fences: false,
   daemons: { supervise: ['postgres'], proxy: ['postgres', 'app'] },
-  /** Reads the state directly from etcd. Tests call this often, and `pgcm status` would use much more CPU time. */
+  /**
+   * Reads the state directly from etcd. Running `pgcm status` instead would use much more CPU time, and tests call
+   * look() often.
+   */
   async look(playground, node) {
     const url = `http://${node}:2379/v3/kv/txn`;
     const argv = ['curl', '--silent', '--max-time', '5', '--data', question, url];

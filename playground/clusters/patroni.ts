@@ -28,14 +28,14 @@ interface PatroniMember {
 }
 
 /**
- * Parses Patroni's responses to GET /cluster and GET /config, one per line. If the text is not JSON, returns a cluster
- * with no quorum and no nodes.
+ * Parses Patroni's responses to GET /cluster and GET /config. Each response is one line of `text`. If the text is not
+ * JSON, returns a cluster with no quorum and no nodes.
  */
 export function readPatroni(text: string): ClusterView {
   const [cluster, config] = text.split('\n').map(parseObject);
   const members = (cluster?.['members'] ?? []) as readonly PatroniMember[];
-  // Before Patroni 3.0.4, the state of every working standby is "running". Since then, a standby that streams has the
-  // state "streaming". A standby "in archive recovery" does not stream, so it does not count as online.
+  // Before Patroni 3.0.4, the state of every working standby is "running". From 3.0.4 on, a standby that streams has
+  // the state "streaming". A standby "in archive recovery" does not stream, so it does not count as online.
   const online = members.filter(({ state }) => ['running', 'streaming'].includes(state));
   const named = (match: (member: PatroniMember) => boolean): string[] =>
     online.filter(match).map(({ name }) => name);

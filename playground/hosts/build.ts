@@ -27,8 +27,8 @@ export interface BuildRequest {
 }
 
 /**
- * @returns the folder with the Debian root file system that the hosts boot from. On a cache miss, hosts-build.sh builds
- * it first, which requires network access.
+ * Returns the folder with the Debian root file system that the hosts boot from. If this file system is not cached,
+ * hosts-build.sh builds it first. The build needs network access.
  */
 export async function ensureBuild(request: BuildRequest): Promise<string> {
   const { release, environment, paths, log, signal } = request;

@@ -31,8 +31,8 @@ const firstProgram = 'hosts-init.sh';
 const defaultTimeoutMs = 60_000;
 
 /**
- * A set of simulated hosts on a private network, each a fresh Debian system with systemd. They have no PostgreSQL and
- * no internet access, but `apt install` still works for the packages that build.ts lists.
+ * A set of simulated hosts on a private network, each a fresh Debian system with systemd. PostgreSQL is not installed
+ * on them. They have no internet access, but `apt install` works for the packages that build.ts lists.
  */
 export class Hosts {
   private constructor(
@@ -87,7 +87,8 @@ export class Hosts {
   /** Runs a command in a shell on the host, as root. */
   async run(host: string, command: string, options: CommandOptions = {}): Promise<RunResult> {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    // Killing nsenter on a timeout would leave the command running on the host, so give systemd the same time limit.
+    // A timeout kills only nsenter, not the command on the host. So tell systemd on the host to stop the command after
+    // the same time.
     const limit = `--property=RuntimeMaxSec=${Math.ceil(timeoutMs / 1000)}`;
     const args = this.entrance(host, 'run', '--pipe', '--wait', limit, ...shell(command));
     return run('nsenter', args, { ...options, timeoutMs });
@@ -167,7 +168,7 @@ function withoutVariables(arg: string): string {
   return arg.replaceAll('$', '$$$$');
 }
 
-/** Starts the init process of the playground. It outlives the caller, and runs until endWorld() kills it. */
+/** Starts the init process of the playground. This process outlives the caller, and runs until endWorld() kills it. */
 async function startFirstProcess(paths: PlaygroundPaths, build: string): Promise<void> {
   makePrivate(paths.world);
   const child = spawn(

@@ -64,7 +64,7 @@ export async function createCluster(hosts: Hosts, log: (line: string) => void): 
   };
   const [join = ''] = /pgcm join .*/.exec(await run('pg01', 'pgcm init')) ?? [];
   await Promise.all([run('pg02', join), run('pg03', join), run('app1', `${join} --app`)]);
-  // These hosts have joined at the same time, so each of them knows only some members of etcd. The systemd service
-  // pgcm-renew updates each host's list of etcd members. Start that service now instead of waiting for its timer.
+  // The hosts joined in parallel, so each host knows only some of the etcd members. The systemd service pgcm-renew
+  // updates each host's list of etcd members. Start that service now instead of waiting for its timer.
   await Promise.all(names.map((host) => run(host, 'systemctl start pgcm-renew')));
 }

@@ -1,5 +1,6 @@
-# Functions for the scripts that prepare the root folder of a host or of the layer (the installed Debian packages of the
-# hosts). These scripts run in their own mount and PID namespaces, so nothing stays mounted when they are killed.
+# Shared functions for the scripts that prepare a root folder, either for a host or for the "layer". The layer is an
+# overlay that contains the Debian packages of all hosts. These scripts run in their own mount and PID namespaces, so
+# nothing stays mounted when they are killed.
 
 # Folders that we create here are part of the hosts' file system, so every user on the hosts must be able to read them.
 umask 022
@@ -8,8 +9,8 @@ umask 022
 # Usage: mount_system ROOT
 mount_system() {
     mount -t proc -o nosuid,nodev,noexec proc "$1/proc"
-    # These files control the whole machine. For example, Pacemaker can reboot its node through sysrq-trigger. On a host
-    # of the playground, that would reboot the machine on which the playground runs.
+    # Make these paths read-only, because they control the real machine. For example, Pacemaker can reboot its node
+    # through sysrq-trigger. In the playground, that would reboot the real machine, not just the simulated host.
     for path in sys sysrq-trigger irq bus fs; do
         [ ! -e "$1/proc/$path" ] || bind_read_only "$1/proc/$path" "$1/proc/$path"
     done
@@ -50,14 +51,14 @@ in_layer() {
         chroot "$in_layer_root" "$@" </dev/null
 }
 
-# Mount a temporary root folder over the layer, and set $root to its path. Changes in this folder go to memory.
+# Mount a temporary root folder over the layer, and set $root to its path. Writes to $root are stored only in memory.
 # Usage: mount_scratch LAYER LAYER_WORK SCRATCH REPOSITORY
 #   LAYER_WORK  an empty folder on the file system of the layer, used only by this mount
 #   SCRATCH     an empty folder, where a tmpfs is mounted
 mount_scratch() {
     mount -t tmpfs -o mode=0755 tmpfs "$3"
     mkdir "$3/layer" "$3/upper" "$3/work" "$3/root"
-    # The root folder below the layer. baseOf() in layer.ts finds this folder in the same way.
+    # Find the root file system that the layer overlays. baseOf() in layer.ts uses the same rule.
     base=$1/../../base
     [ -d "$base" ] || base=/
     mount -t overlay -o "lowerdir=$base,upperdir=$1/upper,workdir=$2,index=off" playground "$3/layer"

@@ -2,9 +2,9 @@
 # The first program of a host (PID 1). At the end, it replaces itself with START, the start script of the host.
 # Usage: host-init.sh ROOT SHARE REPOSITORY NODE SEED ADDRESS VARIABLE=VALUE... START
 #
-# Runs in new net, pid, mount, uts and ipc namespaces, but still sees the mounts of the "world": the namespaces that
-# surround all hosts of the playground (see world-init.sh). ROOT is the disk of the host. This disk is mounted in the
-# world, so it stays when the host is switched off.
+# The "world" is the set of namespaces that contains all hosts of the playground (see world-init.sh). This script runs
+# in new net, pid, mount, uts and ipc namespaces, but still sees the mounts of the world. ROOT is the disk of the host.
+# This disk is mounted in the world, so it stays mounted when the host is switched off.
 #
 # Reports its progress to the daemon of the playground through file descriptor 3: "pid N" at the start, and "booted"
 # before the start script runs. After "pid N", this script waits for a line on standard input. The daemon sends this
@@ -14,7 +14,8 @@ set -eu
 root=$1 share=$2 repository=$3 node=$4 seed=$5 address=$6
 shift 6
 
-# /proc still belongs to the world. So it shows which PID this process has in the world. The daemon needs this PID.
+# The daemon needs the PID that this process has in the world. /proc shows that PID, because it is still the /proc of
+# the world.
 read -r pid rest </proc/self/stat
 echo "pid $pid" >&3
 read -r cable

@@ -1,8 +1,9 @@
 #!/bin/sh
-# Control one test host, which systemd-nspawn boots. Runs in the namespaces of hosts-init.sh.
+# Control one test host (a systemd-nspawn container). This script runs in the namespaces of hosts-init.sh.
 # Usage: host.sh FOLDER HOST COMMAND [ARG...]
 #   FOLDER           see hosts-init.sh
-#   create IP [HOST] create a host, and boot it. If a second HOST is given, the new host gets a copy of its disk
+# Commands:
+#   create IP [FROM] create HOST, and boot it. With FROM, the new host starts with a copy of the disk of host FROM
 #   start            boot the host again, with the data on its disk
 #   run ARG...       run `systemd-run ARG...` on the host
 #   copy FILE PATH   copy a file of this machine to the host
@@ -31,16 +32,16 @@ on_host() {
     nsenter --target "$(leader)" --all -- env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"
 }
 
-create() { # IP [HOST]
+create() { # IP [FROM]
     mkdir -p "$own/work" "$own/root" "$cgroup"
     if [ $# -gt 1 ]; then
         cp -a "$folder/$2/upper" "$own/upper"
-        # The new host creates an id of its own.
+        # Delete the copied machine-id, so that the new host generates its own.
         rm -f "$own/upper/etc/machine-id" "$own/upper/var/lib/dbus/machine-id"
     fi
     mkdir -p "$own/upper/etc"
     echo "$host" >"$own/upper/etc/hostname"
-    # This file is /etc/hosts of all hosts. So running hosts see the new line, too.
+    # Every host mounts this file as /etc/hosts. So the hosts that are already running also see the new line.
     echo "$1 $host" >>"$folder/hosts"
     ip netns add "$host"
     ip link add "$host" type veth peer name eth0 netns "$host"
@@ -66,7 +67,7 @@ start() {
             tail -n 5 "$own/console" >&2
             exit 1
         fi
-        # At least one service has failed, but the host has booted.
+        # "degraded" means that at least one service has failed, but the host has booted.
         [ "$(cat "$own/state")" != degraded ] || return 0
         sleep 0.05
     done

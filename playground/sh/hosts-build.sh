@@ -1,9 +1,9 @@
 #!/bin/sh
 # Build the root folder from which the test hosts of one Debian release boot.
 # Usage: hosts-build.sh MARKER DIRECTORY ARCHIVES RELEASE PACKAGE...
-#   MARKER     lets `down` find this process
-#   DIRECTORY  the result is DIRECTORY/result. Its folder `root` is the root folder, and its folder `nspawn` contains
-#              systemd-nspawn. Everything else in DIRECTORY is temporary
+#   MARKER     a tag on the command line, by which `playground down` finds this process
+#   DIRECTORY  the script writes the root folder to DIRECTORY/result/root, and systemd-nspawn to
+#              DIRECTORY/result/nspawn. Everything else in DIRECTORY is temporary
 #   ARCHIVES   folder for downloaded .deb files; they are kept for the next build
 #   PACKAGE    a package to download, but not to install. The hosts can install it later without a network.
 # Runs in its own mount and PID namespaces.
@@ -28,9 +28,9 @@ cp -R "$base/tmp/nspawn" "$result/nspawn"
 
 # The hosts have no DNS server.
 : >"$base/etc/resolv.conf"
-# Each host creates an id of its own.
+# Clear the machine-id, so that each host generates its own.
 : >"$base/etc/machine-id"
 rm -f "$base/var/lib/dbus/machine-id"
-# These timers would search for new packages, and meanwhile lock the package database.
+# Mask apt's timers. Their jobs would lock the package database while they check for updates.
 ln -sf /dev/null "$base/etc/systemd/system/apt-daily.timer"
 ln -sf /dev/null "$base/etc/systemd/system/apt-daily-upgrade.timer"

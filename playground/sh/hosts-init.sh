@@ -1,7 +1,7 @@
 #!/bin/sh
 # PID 1 of a set of test hosts. Usage: hosts-init.sh MARKER FOLDER BUILD CGROUP
-#   MARKER  lets `down` find this process
-#   FOLDER  an empty folder. All files that the hosts write go to a tmpfs there.
+#   MARKER  a tag on the command line, by which `playground down` finds this process
+#   FOLDER  an empty folder. The script mounts a tmpfs there, which stores all files that the hosts write.
 #   BUILD   the result of hosts-build.sh
 #   CGROUP  the name of the control group that will contain a group for each host
 # Runs in its own mount, PID, network, UTS and IPC namespaces. When this process ends, the kernel ends all hosts, and
@@ -10,9 +10,10 @@ set -eu
 ip link set lo up
 ip link add br0 type bridge
 ip link set br0 up
-# systemd-nspawn gives the hosts the version of cgroups that it finds here.
+# systemd-nspawn gives the hosts the cgroup version that is mounted at /sys/fs/cgroup, so mount version 2.
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-# systemd-nspawn and `ip netns` write to /run. FOLDER may be below /run, too.
+# Mount a private /run, because systemd-nspawn and `ip netns` write there. This mount hides FOLDER if FOLDER is below
+# /run, so create FOLDER again.
 mount -t tmpfs -o mode=0755 tmpfs /run
 mkdir -p "$2"
 mount -t tmpfs -o mode=0755 tmpfs "$2"

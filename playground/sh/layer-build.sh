@@ -1,11 +1,11 @@
 #!/bin/sh
 # Install the Debian packages of the hosts into an overlay (the "layer"), without changing this machine.
 # Usage: layer-build.sh MARKER DIRECTORY ARCHIVES BASE RELEASE PACKAGE...
-#   MARKER     lets `down` find this process
+#   MARKER     a tag on the command line, by which `playground down` finds this process
 #   DIRECTORY  the result is DIRECTORY/upper; everything else in DIRECTORY is temporary
 #   ARCHIVES   folder for downloaded .deb files; they are kept for the next build
-#   BASE       root folder below the layer: / for the Debian release of this machine. Any other folder is created if
-#              it does not exist.
+#   BASE       the root file system that the layer overlays. It is / if the hosts run the same Debian release as this
+#              machine. If BASE does not exist, the script creates it.
 #   RELEASE    code name of the hosts' Debian release
 # Runs in its own mount and PID namespaces. Exit status 3: DIRECTORY is on a file system that cannot hold the layer.
 set -eu
@@ -21,8 +21,8 @@ open_root "$base" "$directory/upper"
 mkdir -p "$root/etc/postgresql-common"
 echo 'create_main_cluster = false' >"$root/etc/postgresql-common/createcluster.conf"
 
-# This machine may have data of its own PostgreSQL or etcd. Delete these data in the overlay, so that the package
-# scripts do not try to upgrade them. The data on this machine stay as they are.
+# If PostgreSQL or etcd is installed on this machine, its data is visible in the overlay. Delete the data there, so that
+# the package scripts do not try to upgrade it. The real files on this machine do not change.
 for path in var/lib/postgresql etc/postgresql var/log/postgresql var/lib/etcd; do
     [ ! -d "$root/$path" ] || find "$root/$path" -mindepth 1 -maxdepth 1 -exec rm -rf {} +
 done
@@ -36,7 +36,7 @@ install_packages "$@"
 rm -f "$root/usr/sbin/policy-rc.d"
 mkdir -p "$root/opt/pgcm" "$root/opt/node" "$root/opt/power" "$root/opt/seed" "$root/usr/local/bin"
 ln -sf /opt/node/bin/node "$root/usr/local/bin/node"
-# Debian's psql is a Perl program that chooses a version, and takes longer than most queries.
+# Bypass Debian's psql wrapper, a Perl script that selects the PostgreSQL version. It takes longer than most queries.
 version=$(PGCM_RELEASE=$release "$(dirname "$0")/../../docker/postgresql-version")
 ln -sf "/usr/lib/postgresql/$version/bin/psql" "$root/usr/local/bin/psql"
 say "all packages are installed"

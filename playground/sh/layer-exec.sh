@@ -1,10 +1,10 @@
 #!/bin/sh
 # Run one command in a temporary root folder on top of the layer (the installed Debian packages of the hosts).
 # Usage: layer-exec.sh MARKER LAYER LAYER_WORK SCRATCH REPOSITORY NODE POSTGRESQL VARIABLE=VALUE... COMMAND...
-#   MARKER               lets other commands see that the layer is in use
+#   MARKER               a tag on the command line, by which other commands see that the layer is in use
 #   LAYER_WORK, SCRATCH  see mount_scratch in chroot.sh
 #   NODE                 the folder of Node.js, which contains bin/node
-#   POSTGRESQL           the folder of an additional PostgreSQL, named after its version, or ""
+#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. The folder name must be the version
 # Runs as PID 1 of its own mount, pid, net, uts and ipc namespaces. When this script ends, the kernel ends every process
 # that the command has left running.
 set -eu
@@ -21,7 +21,7 @@ if [ -n "$postgresql" ]; then
     bind_read_only "$postgresql" "$target"
 fi
 
-# Do not use chroot here. A program that enters this mount namespace later with nsenter, as tests do, would not see the
+# Use pivot_root, not chroot. Tests enter this mount namespace later with nsenter. With chroot, they would not see the
 # new root.
 mkdir "$root/.old-root"
 cd "$root"

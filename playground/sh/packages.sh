@@ -1,9 +1,9 @@
-# Functions for the scripts that install Debian packages below a folder of their own. These scripts also need chroot.sh, and
-# set these variables:
+# Shared functions for installing Debian packages into a separate root folder. The calling script must also source
+# chroot.sh, and must set these variables:
 #   directory  the folder for the result, and for temporary files
 #   archives   the folder for downloaded .deb files
 #   base       the root folder that make_base creates
-#   release    the code name of its Debian release
+#   release    the code name of the Debian release that make_base installs
 
 say() { echo "layer: $*"; }
 
@@ -32,9 +32,9 @@ open_root() {
 
     # In container images, this file makes apt delete every downloaded package.
     rm -f "$root/etc/apt/apt.conf.d/docker-clean"
-    # Without this file, the package man-db does not update its index, which takes several seconds.
+    # Deleting this file stops man-db from updating its index. That saves several seconds.
     rm -f "$root/var/lib/man-db/auto-update"
-    # The package lists go to memory and the downloads to the cache, so that the layer does not contain them.
+    # Keep apt's files out of the overlay: store the package lists in a tmpfs, and the downloads in $archives.
     mkdir -p "$root/var/lib/apt/lists" "$root/var/cache/apt/archives"
     mount -t tmpfs tmpfs "$root/var/lib/apt/lists"
     mount --bind "$archives" "$root/var/cache/apt/archives"
@@ -57,8 +57,8 @@ install_packages() {
     apt install "$@"
 }
 
-# Create the root folder of a Debian release with mmdebstrap. This machine may have no mmdebstrap, so install it into a
-# temporary overlay first.
+# Create the root folder of a Debian release with mmdebstrap. This machine may have no mmdebstrap, so install mmdebstrap
+# into a temporary overlay first.
 # Usage: make_base [PACKAGE,PACKAGE...] (packages to install in addition to the essential ones)
 make_base() {
     open_root / "$directory/tools"
@@ -67,7 +67,7 @@ make_base() {
     say "creating a root folder of Debian $release from $mirror"
     mkdir -p "$directory/base" "$root/mnt/base"
     mount --bind "$directory/base" "$root/mnt/base"
-    # apt needs these certificates only for HTTPS. Their package takes several seconds to install.
+    # Install ca-certificates only if the mirror uses HTTPS, because the installation takes several seconds.
     include=${1-}
     case $mirror in
     https:*) include=ca-certificates${include:+,$include} ;;

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Create the data directory from which every Postgres node starts.
 # Usage: seed-build.sh MARKER LAYER DIRECTORY REPOSITORY SEGMENT
-#   MARKER     lets `down` find this process
+#   MARKER     a tag on the command line, by which `playground down` finds this process
 #   DIRECTORY  the result is DIRECTORY/main; DIRECTORY/work is temporary
 #   SEGMENT    the size of a WAL file in MB
 # Runs in its own mount, pid and net namespaces.

@@ -3,7 +3,8 @@
 #
 # The world is a set of namespaces (mount, pid, net, uts, ipc). It contains everything that a playground creates:
 # mounts, network links, the namespaces of the hosts, and processes. The kernel removes all these things when this
-# process ends. MARKER lets `down` find this process, even if `up` was killed halfway.
+# process ends. MARKER is a tag on the command line. `playground down` finds this process by the tag, even if
+# `playground up` was killed halfway.
 #
 # PID 1 inherits all orphaned processes and must collect their exit status. A shell does this, but Node does not. So
 # this shell is PID 1, and starts the daemon (COMMAND) as its child. When the daemon ends, the world ends, too, because

@@ -66,8 +66,8 @@ export class Host {
     const names = this.config.hosts.map(({ address, name }) => `${address} ${name}\n`);
     this.replace(etc('hosts'), `127.0.0.1 localhost\n${names.join('')}`);
     this.replace(etc('hostname'), `${this.plan.name}\n`);
-    // The playground has no name server. With the real machine's resolv.conf, programs would wait for a name server
-    // that does not answer.
+    // The playground has no name server. So empty resolv.conf. Otherwise programs would wait for the real machine's
+    // name server, which they cannot reach.
     this.replace(etc('resolv.conf'), '');
     if (this.config.disks === 'losing' && this.plan.kind === 'postgres') await this.makeLosingDisks(folder);
   }
@@ -89,7 +89,7 @@ export class Host {
   }
 
   /**
-   * Writes a file. Removes the old one first, because it may be a symbolic link that points outside the host's root
+   * Writes a file. Deletes the existing file first, because it may be a symbolic link to a path outside the host's root
    * folder.
    */
   private replace(file: string, text: string): void {
@@ -130,9 +130,9 @@ export class Host {
   }
 
   /**
-   * Simulates a power loss by sending SIGKILL to the host's PID 1. Resolves when no process of the host is left. The
-   * network is cut first. Otherwise the kernel would close the connections of the killed processes, and other hosts
-   * would notice this. In a real power loss, the connections just go silent.
+   * Simulates a power loss by sending SIGKILL to the host's PID 1. Resolves when no process of the host is left. This
+   * method disconnects the network before it sends the signal. Otherwise the kernel would close the connections of the
+   * killed processes, and other hosts would notice this. In a real power loss, the connections just go silent.
    */
   powerOff(reason: string): Promise<void> {
     return this.inTurn(async () => {
@@ -171,7 +171,8 @@ export class Host {
   }
 
   /**
-   * Queues a state change, so that only one runs at a time. For example, powerOff() waits until the host has booted.
+   * Queues a state change, so that only one runs at a time. For example, if powerOff() is called during a boot, it
+   * waits until the boot has finished.
    */
   private inTurn(change: () => Promise<void>): Promise<void> {
     const turn = this.queue.then(change);

@@ -2,7 +2,7 @@ import { runChecked, run } from '../exec.js';
 
 /**
  * The playground's network: one switch (a Linux bridge), and a cable (a veth pair) to each host. Each host has its own
- * network namespace, and the switch is in a separate one.
+ * network namespace, and the switch is in another namespace.
  */
 
 const bridge = 'switch0';
@@ -26,8 +26,8 @@ export async function plugIn(host: string, address: string, pid: number, connect
 }
 
 /**
- * Derives the MAC address from the IP address, so that a host keeps it across reboots. Otherwise, the ARP caches of the
- * other hosts would be wrong for up to 45 s.
+ * Derives the MAC address from the IP address, so that a host has the same MAC address after a reboot. Otherwise, the
+ * ARP caches of the other hosts would be wrong for up to 45 s.
  */
 function macOf(address: string): string {
   const bytes = address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'));

@@ -23,16 +23,17 @@ export interface LosingDiskPlan {
   /** Where the file system is mounted. */
   readonly mountPoint: string;
   /**
-   * The folders of the simulated host to put on this disk. Each is copied there, and the copy is bind-mounted over it.
+   * The folders of the simulated host that this disk stores. Each folder is copied to the disk, and the copy is
+   * bind-mounted over the original.
    */
   readonly folders: readonly string[];
 }
 
 /**
- * A disk that loses all unsynced data when the power fails: ext4 on a loop device. The file behind the device contains
- * what was synced. Everything else is in the page cache, and drop() discards it. The next mount replays the journal, as
- * after a real power loss. The kernel removes the loop device after the last unmount, for example when the playground
- * is removed.
+ * A disk that loses all unsynced data when the power fails. The disk is an ext4 file system on a loop device. Synced
+ * data is in the image file. Unsynced data is only in the page cache, and drop() discards it. The next mount replays
+ * the journal, as after a real power loss. The kernel removes the loop device after the last unmount, for example when
+ * the playground is removed.
  */
 export class LosingDisk {
   private mounted = false;
@@ -54,8 +55,8 @@ export class LosingDisk {
   }
 
   /**
-   * Mounts the disk again after drop(). Does nothing if the disk is still mounted, for example after the host shut
-   * itself down.
+   * Mounts the disk again after drop(). Does nothing if the disk is still mounted. For example, the disk stays mounted
+   * when the host shuts itself down.
    */
   async mount(): Promise<void> {
     if (this.mounted) return;
@@ -80,8 +81,8 @@ export class LosingDisk {
   }
 
   /**
-   * Waits until the loop device is released. After a simulated host's last process exits, the kernel needs a moment to
-   * tear down its mount namespace.
+   * Waits until the loop device is released. The host's mount namespace keeps the device busy. The kernel removes that
+   * namespace a moment after the host's last process exits.
    */
   async #untilReleased(): Promise<void> {
     const deadline = performance.now() + timeoutMs;

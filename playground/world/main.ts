@@ -1,6 +1,6 @@
 /**
- * The daemon that controls all hosts of a playground (the "world"). Usage: node main.js WORLD.JSON. Its output goes to
- * world.log.
+ * The daemon that controls the "world", which contains all hosts of a playground. The daemon logs to world.log.
+ * Usage: node main.js WORLD.JSON
  */
 import { messageOf } from '../errors.js';
 import { readWorldConfig } from '../world-config.js';

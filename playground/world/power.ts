@@ -5,9 +5,9 @@ import { messageOf } from '../errors.js';
 import type { Host } from './host.js';
 
 /**
- * A simulated remote power switch (PDU) that can power off any host. The fencing agent on a node sends a line `off
- * NAME` or `status NAME` and gets a line `off`, `on` or `error TEXT`. The switch replies to `off NAME` once all
- * processes on that host are dead.
+ * A simulated remote power switch (PDU) that can power off any host. The fencing agent on a node sends one line:
+ * `off NAME` or `status NAME`. The switch replies with one line: `off`, `on` or `error TEXT`. The reply to `off NAME`
+ * comes only after all processes on the host NAME are dead.
  */
 export class PowerSwitch {
   /** Set this to false to make `off` fail, as if the switch itself had no power or no network. */

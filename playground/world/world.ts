@@ -11,8 +11,8 @@ import { PowerSwitch } from './power.js';
 
 /**
  * All hosts of a playground, and what they share: the network, a simulated power switch for fencing, and the "layer" (a
- * folder with the installed Debian packages). The playground has its own Linux namespaces, and so does each host inside
- * it. This class runs in the playground's namespaces.
+ * folder with the installed Debian packages). The playground has its own Linux namespaces, and each host has further
+ * namespaces inside them. This class runs in the playground's namespaces.
  */
 export class World {
   readonly power: PowerSwitch;
@@ -67,9 +67,9 @@ export class World {
     await this.mount('tmpfs', 'mode=0755', world);
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
-    // The layer is mounted as the overlayfs upperdir, although nothing writes to it. It cannot be a second lowerdir:
-    // the first lowerdir may be `/`, which contains the layer, and the kernel refuses nested lowerdirs. `index=off`
-    // lets several playgrounds mount the same upperdir.
+    // The layer is mounted as the overlayfs upperdir, although nothing writes to it. The layer cannot be a second
+    // lowerdir, because the kernel refuses a lowerdir that is inside another lowerdir. The first lowerdir may be `/`,
+    // which contains the layer. `index=off` lets several playgrounds mount the same upperdir.
     const options = `lowerdir=${baseOf(layer)},upperdir=${join(layer, 'upper')},workdir=${layerWork},index=off`;
     await this.mount('overlay', options, layerRoot);
     for (const host of this.hosts.values()) await host.makeDisk(layerRoot);

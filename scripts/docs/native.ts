@@ -1,7 +1,7 @@
 import { decisions, type Decision, type View } from '../../src/cluster/native/decide.js';
 import { replaceGenerated, table } from './markdown.js';
 
-/** The English text for each condition in `decisions`, the rules by which `pgcm supervise` runs PostgreSQL. */
+/** `decisions` lists the rules by which `pgcm supervise` runs PostgreSQL. This is the text for each rule condition. */
 const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance mode is on',
   record: ([state]) =>
@@ -9,11 +9,12 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
       ? 'etcd does not answer'
       : state === 'missing'
         ? 'this member has never seen an entitlement record'
-        : 'the record is lost, damaged or too old, or belongs to another cluster',
+        : 'the entitlement record is lost, damaged or too old, or belongs to another cluster',
   local: (states) => states.map((state) => localTexts[state]).join(' or '),
-  isConfirmed: ([yes]) => `the record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
+  isConfirmed: ([yes]) =>
+    `the entitlement record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>
-    'the etcd outage has lasted for isolation-timeout, and at least one promotable standby is not streaming from this member',
+    'the etcd outage has lasted at least as long as `isolation-timeout`, and at least one promotable standby is not streaming from this member',
   primary: ([state]) => `the primary ${state === 'works' ? 'works' : 'is lost'}`,
   stream: ([state]) =>
     state === 'differs'

@@ -23,8 +23,8 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The holder of the failover lock',
     where: '/master/LEASE',
     about:
-      'Each `pgcm failover` and `pgcm cleanup` that wants the lock writes such a key, under its own lease. The owner of the ' +
-      'key with the smallest create revision holds the lock. The predecessor of pgcm, pgsql-cluster-manager, uses the ' +
+      'To request the lock, `pgcm failover` or `pgcm cleanup` writes a key that is named after its own etcd lease. If several ' +
+      'keys exist, the oldest key (the smallest create revision) holds the lock. The predecessor of pgcm, pgsql-cluster-manager, uses the ' +
       'same keys with an empty value, so the two tools never run a switchover at the same time.',
     record: lockHolder,
   },
@@ -40,14 +40,14 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A proxy',
     where: '/pgcm/proxies/ID',
     about:
-      'Each `pgcm proxy` writes its own key whenever a field changes. The key has a lease of 10 seconds, which the proxy renews.',
+      'Each `pgcm proxy` has its own key, and updates it whenever one of the fields below changes. The key has a lease of 10 seconds, which the proxy renews.',
     record: proxyState,
   },
   {
     title: 'A proxy that has registered at least once',
     where: '/pgcm/proxies-seen/ID',
     about:
-      'Each `pgcm proxy` writes this second key when it registers in etcd. The key stays after the proxy exits, so that pgcm can report a ' +
+      'Each `pgcm proxy` also writes this key when it registers in etcd. The key stays after the proxy exits, so that pgcm can report a ' +
       'proxy that has disappeared. `pgcm cleanup --forget-proxy ID` deletes the key.',
     record: seenProxy,
   },
@@ -55,7 +55,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A member',
     where: '/pgcm/cluster/members/NAME',
     about:
-      'This key and the next two are used in native clusters, and in Pacemaker clusters with the pgcm resource agent. Each member writes its own key when it joins. The key ' +
+      'The keys below `/pgcm/cluster/` are used in native clusters, and in Pacemaker clusters with the pgcm resource agent. Each member writes its own key when it joins. The key ' +
       'stays when the member is down. To remove a member for good, run `pgcm leave` on its host. If the host is lost, run ' +
       '`pgcm remove NODE` on another member.',
     record: listedMember,
@@ -64,33 +64,33 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The report of a member',
     where: '/pgcm/cluster/reports/NAME',
     about:
-      'Each member writes this key when a field changes. The key has a lease of 10 seconds, which the member renews.',
+      'Each member updates its own key whenever one of the fields below changes. The key has a lease of 10 seconds, which the member renews.',
     record: memberReport,
   },
   {
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
-      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The standby that is to become the primary reads the key. `pgcm supervise` deletes the key when the switchover ends or loses its lock.',
+      '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target standby reads the key. `pgcm supervise` deletes the key when the switchover ends, or when the switchover loses the failover lock.',
     record: moveRequest,
   },
   {
     title: 'The topology',
     where: '/pgcm/topology',
     about:
-      'The topology describes the primary and its standbys. `pgcm supervise` writes this key when a field changes. If the primary changes, the same transaction also writes the ' +
+      'The topology describes the primary and its standbys. `pgcm supervise` updates this key whenever one of the fields below changes. If the primary changes, the same transaction also writes the ' +
       'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. To tell which is older, it compares the system ' +
-      'identifiers first and then the timelines: a lower number means older. If both numbers ' +
-      'are equal and the two topologies name different working primaries, the stored topology is kept. To publish an ' +
-      'older topology on purpose, for example after you have restored PostgreSQL from a backup, delete this key.',
+      'identifiers, and then the timelines if the identifiers are equal. The lower number is older. A timeline has only one ' +
+      'primary, so `pgcm supervise` also refuses to replace a working primary with another on the same timeline. Delete this key ' +
+      'if an older topology must be published, for example after you have restored PostgreSQL from a backup.',
     record: topology,
   },
   {
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
-      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes it just before its promotion. Between promotions, `pgcm supervise` on the node of the primary writes ' +
-      'this key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
+      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes the key just before the standby is promoted. At all other times, `pgcm supervise` on the primary writes ' +
+      'the key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
       'this key by hand. Without this key, no member is promoted. If the key is lost, recreate it with `pgcm adopt`.',
     record: entitlement,
   },
@@ -98,7 +98,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The report of a switchover',
     where: '/pgcm/history/STARTED-ID',
     about:
-      '`pgcm failover` writes a report when it ends, even if it has failed. The exception is a run that never acquired the ' +
+      '`pgcm failover` writes a report when it ends, even if it has failed. It writes no report to etcd if it never acquired the ' +
       'failover lock. pgcm keeps the newest 100 reports in etcd. `pgcm history --json` prints all of them. `pgcm failover --json` prints the ' +
       'report of its own run.',
     record: switchoverReport,
@@ -115,8 +115,8 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The status',
     where: 'pgcm status --json',
     about:
-      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The nested objects for the proxies, the lock, the pause request and the switchover reports ' +
-      'have the fields that are described above.',
+      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The output includes the proxies, the lock, the pause request and the switchover reports. ' +
+      'The sections above describe their fields.',
     record: clusterStatus,
   },
   {
@@ -134,7 +134,7 @@ const INTRODUCTION = `# Records
 This page describes the JSON that pgcm keeps in etcd, and the JSON that its commands print.
 
 - In etcd, each key on this page is prefixed with the value of the option \`etcd-namespace\`.
-- pgcm checks every record that it reads. If a record does not match this description, pgcm does not use the record, and
+- pgcm checks every record that it reads. If a record does not match this description, pgcm ignores the record and
   reports its key.
 - pgcm ignores fields that are not described here, so that later versions of pgcm can add fields.
 - etcd revisions are decimal strings, because they may be larger than 2^53. Durations are in milliseconds, and their field
@@ -143,6 +143,9 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
 
 The value of the key \`/master\` (\`etcd-postgres-master-key\`) is not JSON. It is the IP address of the primary. The keys below
 \`/master\` implement the failover lock. pgsql-cluster-manager, the predecessor of pgcm, uses \`/master\` and these keys, too.
+
+The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while maintenance mode is on. Its value is the time
+at which you ran \`pgcm maintenance on\`.
 `;
 
 /** The parts of JSON Schema that the records use. */

@@ -1,6 +1,6 @@
 // Bundles pgcm's compiled code and its npm dependencies into a few files in dist/pgcm. Node.js needs about a
-// millisecond to load a file. So with a few files instead of 500, pgcm starts almost twice as fast. The code stays
-// readable, and each library has a file of its own.
+// millisecond to load a file. So with a few files instead of 500, pgcm starts almost twice as fast. The code is not
+// minified, and each library has a file of its own.
 // Usage: node scripts/lib/bundle.mjs [FOLDER]. FOLDER is a checkout with compiled code. The default is this checkout.
 import { chmodSync } from 'node:fs';
 import { join } from 'node:path';

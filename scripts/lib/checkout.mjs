@@ -71,7 +71,7 @@ function give(path, uid, gid) {
  * @throws Problem if another process is still preparing this checkout after 10 minutes
  *
  * flock(1) locks a file descriptor that it inherits from this process. This process keeps the descriptor open, so the
- * lock outlives flock. If this process dies, the kernel releases the lock.
+ * lock stays held after flock(1) exits. If this process dies, the kernel releases the lock.
  */
 export function withLock(onWait, action) {
   const folder = openSync(repository, 'r');

@@ -1,4 +1,4 @@
-// Checks that this machine can run the commands of this project, and reruns a command under sudo if it needs root.
+// Checks that this machine can run the commands of this project, and uses sudo to rerun commands that need root.
 // Installs nothing.
 import { spawnSync } from 'node:child_process';
 import { accessSync, constants, readFileSync } from 'node:fs';
@@ -54,7 +54,7 @@ export function againAsRoot(args) {
   const environment = Object.entries(process.env)
     .filter(([name]) => kept.test(name))
     .map(([name, value]) => `${name}=${value}`);
-  // Call Node by its full path: root's PATH may have a different version, or none.
+  // Call Node by its full path: root's PATH may contain another version of Node, or no Node at all.
   const command = [process.execPath, inRepository('scripts', 'run.mjs'), ...args];
   const result = spawnSync('sudo', ['env', ...environment, ...command], { stdio: 'inherit' });
   if (result.error !== undefined) throw new Problem(`cannot start sudo: ${result.error.message}`);

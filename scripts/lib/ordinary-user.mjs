@@ -8,9 +8,9 @@ import { runProgram } from './program.mjs';
 const nobody = 65534;
 
 /**
- * Runs one of this project's programs, such as the demo, in the foreground as an unprivileged user, because PostgreSQL
- * refuses to run as root. If this process is root, the program runs as the user who called sudo (or as `nobody` if sudo
- * was not used).
+ * Runs one of this project's programs, such as the demo, in the foreground. The program runs as an unprivileged user,
+ * because PostgreSQL refuses to run as root. If this process is root, the program runs as the user who called sudo (or
+ * as `nobody` if sudo was not used).
  * @returns the program's exit status, as a shell would report it
  */
 export async function runAsOrdinaryUser(name, args) {
@@ -23,8 +23,8 @@ export async function runAsOrdinaryUser(name, args) {
   if (spawnSync(process.execPath, [compiled(name), '--help'], options).status === 0) {
     return runProgram(compiled(name), args, options);
   }
-  // Even --help failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So give the
-  // user a copy.
+  // Even --help failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So run the
+  // program from a copy that this user owns.
   const copy = mkdtempSync(join(home, 'pgcm-copy-'));
   const parts = ['dist', 'node_modules', 'proto', 'templates', 'package.json'].map((part) =>
     inRepository(part),

@@ -8,8 +8,8 @@ import { constants } from 'node:os';
  */
 export function runProgram(file, args, { node = process.execPath, ...options } = {}) {
   const child = spawn(node, ['--enable-source-maps', file, ...args], { ...options, stdio: 'inherit' });
-  // Do not forward SIGINT in a terminal, where Ctrl-C already reaches the child. A second SIGINT would make it exit
-  // without cleaning up.
+  // Do not forward SIGINT in a terminal, where Ctrl-C already reaches the child. A second SIGINT would make the child
+  // exit without cleaning up.
   const forward = (signal) => {
     if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
   };

@@ -6,7 +6,7 @@ export function say(line) {
   process.stderr.write(`pgcm: ${line}\n`);
 }
 
-/** Prints what is being done, and at the end how long it took. */
+/** Prints `what`, runs `action`, and then prints how long the action took. */
 export function timed(what, action) {
   const start = performance.now();
   say(`${what} ...`);

@@ -30,8 +30,8 @@ export function prepare(loud) {
 
 function dependencies(loud) {
   const stamp = inRepository('node_modules', '.pgcm-installed');
-  // The stamp file holds a hash of the inputs of the last `npm ci`. The Node version is one of them, because native
-  // modules depend on it. `npm ci` deletes the folder node_modules, and the stamp with it.
+  // The stamp file holds a hash of the inputs of the last `npm ci`. The inputs include the Node version, because native
+  // modules depend on it. `npm ci` deletes node_modules, so it also deletes the stamp file.
   const wanted = hashOf([inRepository('package.json'), inRepository('package-lock.json')], process.version);
   if (stampIs(stamp, wanted)) {
     if (loud) say('dependencies: unchanged');
@@ -59,7 +59,8 @@ function build(loud) {
   }
   timed('build', () => {
     rmSync(stamp, { force: true });
-    // tsc skips unchanged source files even if their output has been deleted. Force a full build in that case.
+    // tsc skips unchanged source files even if their output has been deleted. So force a full build if an output file
+    // is missing.
     if (typescript.some((file) => !existsSync(outputOf(file)))) {
       rmSync(inRepository('dist', '.tsbuildinfo'), { force: true });
     }

@@ -1,4 +1,5 @@
-// `npm run package`: builds the Debian package of pgcm. The folder package/ contains its control file and scripts.
+// `npm run package`: builds the Debian package of pgcm. The folder package/ contains the Debian control file and the
+// maintainer scripts.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -28,7 +29,7 @@ package is not built again. The package includes Node.js, which micromamba downl
 /** Where the package installs pgcm. */
 const home = '/usr/lib/pgcm';
 
-/** Folders and files of the checkout that the package depends on. */
+/** The package is built from these folders and files of the checkout. */
 const sources = [
   'agent',
   'dist/pgcm',

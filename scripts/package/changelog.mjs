@@ -5,7 +5,7 @@ import { inRepository } from '../lib/checkout.mjs';
 /** Converts only the newest section of CHANGELOG.md, without the section's heading (a version or "Unreleased"). */
 export function changelog({ version, maintainer, date, wrap }) {
   const [, newest = ''] = readFileSync(inRepository('CHANGELOG.md'), 'utf8').split(/^## .*\n/m);
-  // Put each list item, title and paragraph on a single line.
+  // Join wrapped lines, so that each list item, title or paragraph becomes one line.
   const changes = newest
     .split(/\n(?=- |#)|\n\n+/)
     .map((part) => part.replace(/\s+/g, ' ').trim())

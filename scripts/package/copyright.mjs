@@ -9,7 +9,7 @@ import { inRepository } from '../lib/checkout.mjs';
  * @property {string[]} texts the paths of the licence files
  */
 
-/** Every Debian host already has the texts of these licences. */
+/** Debian provides these licences in /usr/share/common-licenses, so the copyright file only refers to them. */
 const common = [
   [/^Apache-2\.0/, 'Apache-2.0'],
   [/^GPL-3\.0/, 'GPL-3'],

@@ -72,8 +72,8 @@ export function addControl(root, { version, architecture }) {
 }
 
 /**
- * Lists systemd units for the maintainer scripts. `services` are the units that run pgcm: upgrading the package
- * restarts them, and removing it stops them. `triggers` are the sockets and timers that start these services. Services
+ * Lists systemd units for the maintainer scripts. `services` are the units that run pgcm: a package upgrade restarts
+ * them, and a package removal stops them. `triggers` are the sockets and timers that start these services. Services
  * that run other programs, such as etcd, are in neither list.
  */
 function ownUnits() {

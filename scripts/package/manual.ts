@@ -14,7 +14,7 @@ export function manual(version: string): string {
     '.RI [ OPTION ...]',
     '.SH DESCRIPTION',
     roff(
-      'pgcm moves the primary of a PostgreSQL cluster without a failed query, and sends clients to the current primary.',
+      'pgcm moves the primary of a PostgreSQL cluster to another host, and no query fails. pgcm also routes clients to the current primary.',
     ),
     '.SH COMMANDS',
     ...topics.flatMap(commandSection),

@@ -12,7 +12,7 @@ export function librariesInProgram() {
     .filter(([folder, { dev, optional }]) => folder !== '' && !dev && !optional)
     .flatMap(([folder, { version, license }]) => {
       const files = ownFiles(inRepository(folder));
-      // Packages such as @types/node contain no code.
+      // Skip packages that contain no JavaScript, such as @types/node.
       if (!files.some((file) => /js$/.test(file))) return [];
       const texts = files.filter((file) => isLicence.test(basename(file)));
       return [

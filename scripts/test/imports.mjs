@@ -4,9 +4,9 @@ import { dirname, join, relative } from 'node:path';
 import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 /**
- * What each folder of src/ may import, besides itself. domain/ imports nothing. Adapters (cluster, etcd, postgres,
- * pgbouncer, grpc) implement its interfaces. The programs (node, proxy, switchover) use these interfaces. cli/ wires
- * everything together, so it may import any folder.
+ * What each folder of src/ may import, besides itself. domain/ defines interfaces, and imports nothing. The adapters
+ * (cluster, etcd, postgres, pgbouncer, grpc) implement these interfaces, and the programs (node, proxy, switchover) use
+ * them. cli/ is not listed: it wires everything together, so it may import any folder.
  */
 const layers = {
   domain: [],

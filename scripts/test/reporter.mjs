@@ -4,7 +4,7 @@
 // the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
-/** Node reports a test as skipped if its name does not match --test-name-pattern. Such tests are not counted. */
+/** Node gives this reason for skipping a test that does not match --test-name-pattern. Such tests are not counted. */
 const leftOut = 'test name does not match pattern';
 
 /** The totals that `spec` prints for each file. They are left out, because the test runner prints its own totals. */
@@ -45,8 +45,8 @@ function reasonOf({ cause = '', message }) {
 }
 
 /**
- * Normally only the tests in a suite are counted, not the suite itself. There are two exceptions: a suite that was
- * skipped, and a suite that failed although none of its tests failed, for example in a hook.
+ * Whether a suite counts as a result of its own. Normally only its tests count. The suite itself counts if it was
+ * skipped. It also counts if it failed for a reason other than a failed test, such as an error in a hook.
  */
 function isOwnResult(type, { skip, details }) {
   if (type === 'test:pass') return skip !== undefined;

@@ -31,7 +31,7 @@ const parts = {
     },
   ],
   contract: () => [{ name: 'contract', plan: contractTests }],
-  // release.test.ts belongs to the part `releases`. It runs here only if a pattern on the command line selects it.
+  // release.test.ts normally runs in the part `releases`. The part `acceptance` runs it only if PATTERN selects it.
   acceptance: () => [
     {
       name: 'acceptance',
@@ -102,9 +102,9 @@ function testStage(kind) {
 }
 
 /**
- * Returns the path of a Node.js binary with the same version as in pgcm's Debian package. That version runs the model
- * tests twice as fast as Node.js 20. Falls back to the current Node.js if micromamba is missing or the user is not
- * root.
+ * Returns the path of a Node.js binary, in the version that pgcm's Debian package includes. That version runs the model
+ * tests twice as fast as Node.js 20. If micromamba is missing or the user is not root, this function returns the path
+ * of the running Node.js instead.
  */
 async function nodeOfPackage() {
   if (process.getuid() !== 0) return process.execPath;
@@ -142,7 +142,7 @@ function unitTestsOnOldestNode(options) {
 }
 
 /**
- * Plans tests that need a program from conda-forge. Without micromamba, they count as skipped.
+ * Plans tests that need a program from conda-forge. If micromamba is needed but missing, they count as skipped.
  * @param plan is called with the folder in which the program is installed, and returns the jobs
  */
 async function withProgram(name, version, plan) {
@@ -267,7 +267,7 @@ function failure(reason) {
   return { passed: 0, failed: [reason], skipped: [] };
 }
 
-/** Prints why the tests could not be started, for example a type error. @returns the exit status */
+/** Prints the problem (such as a type error) that kept the tests from starting. @returns the exit status */
 export function notTested({ lines }) {
   for (const line of lines) say(line);
   print('The preparation failed, so no test was run.\n');
@@ -335,7 +335,7 @@ function summary(stages, pattern, { aborted, reason }) {
     print('Tests were skipped, so the exit status is 1. To allow skipped tests, set PGCM_ALLOW_SKIPPED=1.\n');
   }
   if (nothing) print(`No test matches /${pattern.source}/.\n`);
-  if (aborted) print(`Ended by ${reason}: some tests were not run.\n`);
+  if (aborted) print(`The test run was stopped by ${reason}. Some tests were not run.\n`);
   print(`${countLine(all)}\n`);
   const failed = all.failed.length > 0 || nothing || aborted || (all.skipped.length > 0 && !allowed);
   return failed ? 1 : 0;

@@ -11,9 +11,11 @@ import { runTestFile } from './test-file.mjs';
 const minute = 60_000;
 
 /**
- * The kinds of tests. `share`: how much of the machine a file needs. `inLayer`: the tests need servers such as PostgreSQL,
- * so they run in the playground's root file system (the "layer"), where these servers are installed. The timeouts are
- * generous, so that they catch a hung file without firing on a slow machine.
+ * The kinds of tests.
+ * - `share`: how much of the machine one test file needs.
+ * - `timeoutMs`: the time limit for one test file. It is generous, so that a slow machine does not exceed it.
+ * - `inLayer`: whether the tests run in the playground's root file system (the "layer"). Servers such as PostgreSQL
+ *   are installed there.
  */
 const kinds = {
   unit: { share: WHOLE_MACHINE / 12, timeoutMs: 5 * minute, inLayer: false },
@@ -21,7 +23,7 @@ const kinds = {
   model: { share: WHOLE_MACHINE / 2, timeoutMs: 5 * minute, inLayer: false },
   // The contract tests wait for servers most of the time.
   contract: { share: WHOLE_MACHINE / 4, timeoutMs: 20 * minute, inLayer: true },
-  // Even an idle cluster needs a third of a processor core, so more than two clusters would slow down all tests.
+  // At most two clusters run at a time. More would slow down all tests: even an idle cluster uses a third of a core.
   acceptance: { share: WHOLE_MACHINE / 2, timeoutMs: 40 * minute, inLayer: false },
 };
 
@@ -51,8 +53,8 @@ export function planTestFiles(kind, options) {
     .filter((file) => !isQuick || !textOf(file).includes('export const onlyInFullRun ='))
     .filter((file) => except === undefined || !except.test(nameOf(file)));
   const byName = all.filter((file) => pattern?.test(basename(file)));
-  // If the pattern selects tests by name, run only the files whose source matches it. Any other file would start its
-  // servers and then skip all its tests.
+  // If no file name matches, the pattern selects tests by name. Then run only the files whose source code matches the
+  // pattern. Any other file would start its servers and then skip all its tests.
   const files = byName.length > 0 ? byName : all.filter((file) => pattern?.test(textOf(file)) ?? true);
   const namePattern = byName.length > 0 ? undefined : pattern;
 
@@ -121,8 +123,7 @@ async function runChain(kind, files, options) {
 async function runOne(kind, file, folder, { stage, namePattern, isAlone, signal, node, environment }) {
   const { timeoutMs, inLayer } = kinds[kind];
   const name = nameOf(file);
-  // If several files run at the same time, buffer each file's output until it finishes, so that lines do not
-  // interleave.
+  // Files that run in parallel would mix their output. So buffer the output until this file has finished.
   const held = [];
   const write = isAlone ? print : (text) => held.push(text);
   write(`-- ${stage}: ${name}\n`);

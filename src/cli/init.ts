@@ -4,14 +4,14 @@ import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import type { Command } from './context.js';
-import { newToken, externalEtcd, requireRoot, showPlan, silent, thisHost } from './setup.js';
+import { newToken, externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 
 export const run: Command<'init'> = async ({ config, signal, stdout }) => {
   requireRoot('init');
   const system = new System(signal);
   const host = await thisHost(config);
   const steps = await initSteps(
-    { host, system, log: silent, signal, externalEtcd: externalEtcd(config) },
+    { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) },
     config.existing,
   );
   stdout.write(`pgcm creates a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`);

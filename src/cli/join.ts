@@ -6,7 +6,7 @@ import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { parseToken } from '../setup/tokens.js';
 import type { Command } from './context.js';
-import { externalEtcd, requireRoot, showPlan, silent, thisHost } from './setup.js';
+import { externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   requireRoot('join');
@@ -33,7 +33,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
       `${host.name} already belongs to a cluster. To leave this cluster, run: pgcm leave`,
     );
   }
-  const access = { externalEtcd: externalEtcd(config), log: silent };
+  const access = { externalEtcd: externalEtcd(config), log: silentLog };
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   const steps = app ? appSteps(given) : databaseSteps(given);
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);

@@ -5,16 +5,20 @@ import { externalEtcdSettings } from '../setup/external-etcd.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 import { memberName } from './native.js';
-import { requireRoot, showPlan, silent } from './setup.js';
+import { requireRoot, showPlan, silentLog } from './setup.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
   const name = memberName(config);
-  const etcd = await openEtcd(config, silent);
+  const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
   try {
-    const steps = leaveSteps({ name, etcd, isExternalEtcd, log: silent, signal }, data, new System(signal));
+    const steps = leaveSteps(
+      { name, etcd, isExternalEtcd, log: silentLog, signal },
+      data,
+      new System(signal),
+    );
     if (config['dry-run']) {
       stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
       showPlan(steps, stdout);

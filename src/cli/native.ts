@@ -45,7 +45,7 @@ const LONGEST_ITERATION = 120_000;
 
 const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';
 
-interface NativeSurroundings {
+interface NativeAdapters {
   readonly identity: ClientIdentity;
   readonly tls: PostgresTls | undefined;
   readonly vitals: Vitals;
@@ -56,7 +56,7 @@ interface NativeSurroundings {
 export async function nativeOptions(
   config: NativeConfig,
   etcd: Etcd,
-  { identity, tls, vitals, log }: NativeSurroundings,
+  { identity, tls, vitals, log }: NativeAdapters,
 ): Promise<LocalParts> {
   const self = await thisMember(config);
   const options = serverOptions(config);
@@ -91,8 +91,8 @@ export async function nativeOptions(
     // Do not change the etcd leader while `pgcm failover` holds its lock. The lock is tied to a lease, and a new leader
     // resets every lease's TTL. So the lock of a killed `pgcm failover` would expire later, and clients would stay
     // paused for longer.
-    leadElsewhere: async (signal) =>
-      (await lock.owner(signal)) === undefined ? etcd.leadElsewhere(signal) : undefined,
+    moveLeader: async (signal) =>
+      (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],
     ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
     silence: config['silence-timeout'],

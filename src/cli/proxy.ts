@@ -18,7 +18,7 @@ import { HandshakeProbe } from '../postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { PostgresRouteProbe } from '../postgres/client/route-probe.js';
 import { proxyDaemon, type ProxyDaemon, type ProxyParts } from '../proxy/daemon.js';
-import { LOOK_INTERVAL_FOR_ANSWERS } from '../proxy/proxy-answers.js';
+import { HEALTH_POLL_INTERVAL } from '../proxy/proxy-answers.js';
 import { sleep } from '../util/deadline.js';
 import type { Service } from '../util/service-group.js';
 import { sdNotify } from '../util/sd-notify.js';
@@ -79,7 +79,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     timeout: config['pgbouncer-timeout'],
     retryInterval: config['pgbouncer-retry-interval'],
     firstReadTimeout: config['etcd-get-timeout'],
-    lookInterval: config['http-address'] === 'off' ? undefined : LOOK_INTERVAL_FOR_ANSWERS,
+    lookInterval: config['http-address'] === 'off' ? undefined : HEALTH_POLL_INTERVAL,
     onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout']),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));

@@ -3,15 +3,15 @@ import { removeHost } from '../setup/leave.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
-import { silent } from './setup.js';
+import { silentLog } from './setup.js';
 
 export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const { node: name } = config;
   if (name === '') throw new PgcmError('usage', 'specify which host to remove: pgcm remove NODE');
-  const etcd = await openEtcd(config, silent);
+  const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {
-    await removeHost({ name, etcd, isExternalEtcd, log: silent, signal });
+    await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal });
     stdout.write(`${name} no longer belongs to the cluster. To see the other members, run: pgcm status\n`);
     return 0;
   } finally {

@@ -39,15 +39,15 @@ export async function thisHost(
  */
 export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEtcd | undefined {
   const settings = externalEtcdSettings(config);
-  return settings && { settings, open: () => openEtcd(config, silent) };
+  return settings && { settings, open: () => openEtcd(config, silentLog) };
 }
 
 /** A log that discards everything. The installation commands already print the error of a failed step. */
-export const silent: Log = {
+export const silentLog: Log = {
   info: () => undefined,
   warn: () => undefined,
   error: () => undefined,
-  with: () => silent,
+  with: () => silentLog,
 };
 
 export function showPlan(steps: readonly Step[], stdout: Output): void {

@@ -14,7 +14,7 @@ import type { ApiAccess } from '../grpc/access.js';
 import { apiServer } from '../grpc/server.js';
 import { superviseDaemon } from '../node/daemon.js';
 import type { Sql } from '../node/member-postgres.js';
-import { remoteDaemon, type RemoteDaemon, type RemoteSurroundings } from '../node/remote-daemon.js';
+import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from '../node/remote-daemon.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalPostgres } from '../postgres/client/postgres.js';
 import { seenRecord } from '../postgres/sync/seen-record.js';
@@ -74,7 +74,7 @@ export const run: Command<'supervise'> = async (given) => {
   }
 };
 
-type Common = Omit<RemoteSurroundings, 'members' | 'sql'>;
+type Common = Omit<RemoteDaemonParts, 'members' | 'sql'>;
 
 interface Opened {
   readonly context: CommandContext<'supervise'>;

@@ -33,10 +33,11 @@ export async function useFiles(
     const { secretFor, pem } = declaration(name);
     try {
       if (pem !== undefined) await checkPem(file, pem, signal);
-      if (pem === 'private key' && (await isWorldReadable(file))) warnings.push(exposed(name, file));
+      if (pem === 'private key' && (await isWorldReadable(file)))
+        warnings.push(worldReadableWarning(name, file));
       if (secretFor !== undefined && isOptionName(secretFor) && winsOver(draft, name, secretFor)) {
         draft.values[secretFor] = await readSecret(file, secretFor, signal);
-        if (await isWorldReadable(file)) warnings.push(exposed(name, file));
+        if (await isWorldReadable(file)) warnings.push(worldReadableWarning(name, file));
       }
     } catch (error) {
       if (!hasCode(error, 'usage')) throw error;
@@ -58,7 +59,7 @@ export function rank(origin: Origin | undefined): number {
   return origins.indexOf(origin ?? 'default');
 }
 
-export function exposed(what: string, file: string): string {
+export function worldReadableWarning(what: string, file: string): string {
   return `${what}: every user of this machine can read ${file}. Run: chmod o-r ${file}`;
 }
 

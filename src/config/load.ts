@@ -8,8 +8,8 @@ import {
   optionNames,
   options,
 } from './options.js';
-import { exposed, hashOf, isWorldReadable, rank, readTomlFile, useFiles } from './files.js';
-import { oddities, relations } from './relations.js';
+import { worldReadableWarning, hashOf, isWorldReadable, rank, readTomlFile, useFiles } from './files.js';
+import { unusualSettings, relations } from './relations.js';
 import {
   fromEnvironment,
   fromFile,
@@ -78,7 +78,7 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
     return why === undefined ? [] : [why];
   };
   problems.push(...relations.flatMap(violationsOf));
-  warnings.push(...oddities.flatMap(violationsOf), ...withoutEffect(origins));
+  warnings.push(...unusualSettings.flatMap(violationsOf), ...withoutEffect(origins));
   // Read the password files last. useFiles() copies each password into its option, but the checks above must see only
   // the options that the administrator has set.
   if (command !== undefined) {
@@ -170,7 +170,9 @@ async function readFile(
       .filter(({ name, reading }) => declaration(name).kind.secret && reading.ok && reading.value !== '')
       .map(({ name }) => name);
     const warnings =
-      secrets.length > 0 && (await isWorldReadable(path)) ? [exposed(secrets.join(', '), path)] : [];
+      secrets.length > 0 && (await isWorldReadable(path))
+        ? [worldReadableWarning(secrets.join(', '), path)]
+        : [];
     return { source: { ...source, warnings }, read: { path, hash: hashOf(file) } };
   } catch (error) {
     if (!hasCode(error, 'usage')) throw error;

@@ -41,7 +41,7 @@ const tls = ['etcd-tls-ca', 'etcd-tls-cert', 'etcd-tls-key'] as const;
 
 /**
  * pgcm refuses to start if any of these checks fails. They cover only clear mistakes. For settings that are merely
- * unusual, see `oddities`.
+ * unusual, see `unusualSettings`.
  */
 export const relations: readonly Relation[] = [
   {
@@ -202,7 +202,7 @@ function sentInClearText(
 }
 
 /** Unusual settings that may be intended. They only cause a warning. */
-export const oddities: readonly Relation[] = [
+export const unusualSettings: readonly Relation[] = [
   needs('etcd-password', 'etcd-user'),
   needs('etcd-password-file', 'etcd-user'),
   needs('patroni-password', 'patroni-user'),

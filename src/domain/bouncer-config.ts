@@ -2,7 +2,7 @@ import type { PauseScope } from './bouncer.js';
 import type { RouteView } from './route-view.js';
 
 /** Which databases in PgBouncer's configuration file point to the primary. */
-export interface Leads {
+export interface PrimaryDatabases {
   /** Maps each database that points to the primary to its `host=` value in the file. */
   readonly databases: ReadonlyMap<string, string>;
   /**
@@ -16,7 +16,7 @@ export interface Leads {
 
 export interface WrittenConfig {
   readonly outcome: 'written' | 'unchanged';
-  readonly leads: Leads;
+  readonly leads: PrimaryDatabases;
   /**
    * Set only if the current template is invalid: the reason why. In that case, pgcm has used the last valid template.
    */

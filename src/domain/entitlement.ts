@@ -29,11 +29,11 @@ export interface Claim {
 }
 
 /**
- * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_VALID ms to finish the
+ * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_LIFETIME ms to finish the
  * promotion and write its name to the record's `primary` field. Meanwhile, other members avoid changing the record,
  * because a change could make the promotion fail.
  */
-export const CLAIM_VALID: Milliseconds = 2_000;
+export const CLAIM_LIFETIME: Milliseconds = 2_000;
 
 /** The name of a member in the cluster manager. Standbys use it as application_name. */
 export const MEMBER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
@@ -121,7 +121,7 @@ export interface EntitlementStore {
 /**
  * Returns the next version of the record, in which `entitled` replaces the list of entitled members. Clears `claim`.
  */
-export function entitling(record: Entitlement, entitled: ReadonlyMap<string, bigint>): Entitlement {
+export function withEntitled(record: Entitlement, entitled: ReadonlyMap<string, bigint>): Entitlement {
   return { ...record, counter: record.counter + 1, claim: undefined, entitled };
 }
 

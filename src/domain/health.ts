@@ -13,4 +13,4 @@ export const no = (text: string): HealthAnswer => ({ ok: false, text });
  * two exceptions: the cached address of the primary never expires (see NodeAnswers), and the proxy's `/readyz` has its
  * own limit.
  */
-export const OLDEST_HEARD = 2_000;
+export const MAX_STATE_AGE = 2_000;

@@ -56,7 +56,7 @@ export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
   return state === 'streaming' && flushed !== undefined && flushed > (sent ?? 0n);
 }
 
-export interface ReplicationLook {
+export interface ReplicationSnapshot {
   /** The present value of synchronous_standby_names. */
   readonly names: string;
   /** How far this primary has flushed WAL. */
@@ -80,7 +80,7 @@ export interface ReplicationSession {
    * seconds, pgcm terminates that session.
    */
   lock(signal: AbortSignal): Promise<void>;
-  look(signal: AbortSignal): Promise<ReplicationLook>;
+  look(signal: AbortSignal): Promise<ReplicationSnapshot>;
   /**
    * Changes synchronous_standby_names. Waits until this session sees the new value. Other processes of PostgreSQL may
    * pick it up slightly later.
@@ -127,6 +127,6 @@ export interface ReplicationControl {
    * Like `ReplicationSession.look`, but on a new connection. An existing session can be misleading: after the
    * postmaster has died, the session may still answer queries, but it shows no walsenders.
    */
-  lookAnew(signal: AbortSignal): Promise<ReplicationLook>;
+  lookAnew(signal: AbortSignal): Promise<ReplicationSnapshot>;
   testRow(signal: AbortSignal): Promise<TestRow>;
 }

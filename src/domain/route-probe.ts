@@ -28,7 +28,7 @@ export type ProbeFinding =
   | { readonly kind: 'read-only' | 'rejects' | 'gone' | 'silent'; readonly why: string };
 
 /** Finds out the state of the primary. */
-export interface LifeProbe {
+export interface PrimaryProbe {
   /** @throws PgcmError with the code `aborted`. All other failures are returned as a ProbeFinding. */
   find(address: Address, signal: AbortSignal): Promise<ProbeFinding>;
 }

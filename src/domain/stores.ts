@@ -220,7 +220,7 @@ export type TopologyOutcome =
   | { readonly kind: 'refused'; readonly why: string };
 
 /** The result of `HistoryFeed.since()`: the switchover reports that are new to the caller. */
-export interface HistoryNews {
+export interface HistoryUpdate {
   /** Oldest first. */
   readonly reports: readonly SwitchoverReport[];
   /** Pass this to the next call of `since`. */
@@ -232,7 +232,7 @@ export interface HistoryFeed {
   /**
    * Returns the reports that were added after the given revision. Without a revision, returns only the newest report.
    */
-  since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews>;
+  since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryUpdate>;
 }
 
 /** The reports of the last 100 switchovers. */

@@ -13,14 +13,14 @@ const DUMMY_NAME = 'pgcm_barrier';
 const UNREACHABLE_QUORUM = 1_000;
 
 /** The maximum number of standbys in a list. */
-export const MOST_STANDBYS = 8;
+export const MAX_STANDBYS = 8;
 
 /**
  * In a barrier, this many dummy names come before the real standbys. A standby's sync_priority is its position in the
  * list. So sync_priority is above 8 in a barrier, and at most 8 in a normal list. That is how pgcm can tell from
  * pg_stat_replication whether a walsender already uses the barrier.
  */
-const DUMMY_COUNT = MOST_STANDBYS;
+const DUMMY_COUNT = MAX_STANDBYS;
 
 /** Builds a normal list (not a barrier): each commit waits until all these standbys have confirmed it. */
 export function listOf(standbys: Iterable<string>): string {

@@ -36,7 +36,7 @@ export interface Caller {
 }
 
 /** The parts of a call that identify the caller. */
-export type Introduction = Pick<
+export type CallerCredentials = Pick<
   grpc.ServerUnaryCall<unknown, unknown>,
   'metadata' | 'getPeer' | 'getAuthContext'
 >;
@@ -50,7 +50,7 @@ export function setToken(metadata: grpc.Metadata, token: string): void {
  * @throws PgcmError `unauthenticated` if the token is missing or wrong, or if the certificate is missing
  * @throws PgcmError `forbidden` if neither `operators` nor `readers` contains a name from the certificate
  */
-export function callerOf(call: Introduction, { token, tls }: ApiAccess): Caller {
+export function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Caller {
   const host = hostOf(call.getPeer());
   if (token !== undefined) checkToken(call.metadata, token, host);
   if (tls === undefined) return { name: token === undefined ? 'anybody' : 'token', may: 'everything' };

@@ -6,9 +6,9 @@ import type { Milliseconds } from '../domain/time.js';
 import type { Pem } from '../util/certificates.js';
 import { runWithDeadline } from '../util/deadline.js';
 import { tlsHost } from '../util/tls-host.js';
-import { inspectResponse, whole } from './inspection.js';
+import { inspectResponse, optionalInt64Text } from './inspection.js';
 import {
-  anything,
+  anyMessage,
   healthCheckResponse,
   mandateMessage,
   MEMBER,
@@ -131,11 +131,11 @@ function changers(
   return {
     async pause(order, mandate, signal) {
       const request = { ...pauseMessage(order), ...mandateMessage(mandate) };
-      await call('pause', request, anything, order.timeout + ANSWER_GRACE, signal);
+      await call('pause', request, anyMessage, order.timeout + ANSWER_GRACE, signal);
     },
     async resume(target, timeout, mandate, signal) {
       const request = { address: target ?? '', timeout_ms: span(timeout), ...mandateMessage(mandate) };
-      await call('resume', request, anything, timeout + ANSWER_GRACE, signal);
+      await call('resume', request, anyMessage, timeout + ANSWER_GRACE, signal);
     },
     async migrate(member, mandate, timeout, signal) {
       const request = { member: member ?? '', ...mandateMessage(mandate) };
@@ -143,13 +143,13 @@ function changers(
       return { name: answer.migrating_to, address: parseAddress(answer.address) };
     },
     async unmigrate(mandate, timeout, signal) {
-      await call('unmigrate', mandateMessage(mandate), anything, timeout, signal);
+      await call('unmigrate', mandateMessage(mandate), anyMessage, timeout, signal);
     },
     async checkpoint(mandate, timeout, signal) {
-      await call('checkpoint', mandateMessage(mandate), anything, timeout, signal);
+      await call('checkpoint', mandateMessage(mandate), anyMessage, timeout, signal);
     },
     async terminate({ olderThan }, mandate, timeout, signal) {
-      const request = { older_than_ms: whole(olderThan), ...mandateMessage(mandate) };
+      const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };
       const { backends } = await call('terminate', request, terminateResponse, timeout, signal);
       return backends.map(({ pid, user, age_ms: age }) => ({ pid, user, age }));
     },

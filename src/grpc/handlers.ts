@@ -9,9 +9,9 @@ import type { Mandate } from '../domain/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { requireOperator, type Caller } from './access.js';
-import { inspectResponse, whole } from './inspection.js';
+import { inspectResponse, optionalInt64Text } from './inspection.js';
 import {
-  anything,
+  anyMessage,
   checkpointRequest,
   MEMBER,
   migrateRequest,
@@ -90,20 +90,20 @@ function changing<S extends z.ZodType>(rpc: string, log: Log, handle: Handle<S>)
 /** Handlers for the calls that return the state of the node. */
 function observers(node: Partial<NodeService>, unary: Unary): Handlers {
   return {
-    health_check: unary('health_check', anything, async (_request, signal, call) =>
+    health_check: unary('health_check', anyMessage, async (_request, signal, call) =>
       healthMessage(
         await withinCallerTimeout(call, signal, (on) =>
           serviceWith(node, 'healthCheck', call).healthCheck(on),
         ),
       ),
     ),
-    inspect: unary('inspect', anything, async (_request, signal, call, { may }) => {
+    inspect: unary('inspect', anyMessage, async (_request, signal, call, { may }) => {
       const found = await withinCallerTimeout(call, signal, (on) =>
         serviceWith(node, 'inspect', call).inspect(on),
       );
       return inspectResponse.encode(may === 'everything' ? found : withoutSql(found)) as object;
     }),
-    record_seen: unary('record_seen', anything, async (_request, signal, call) => {
+    record_seen: unary('record_seen', anyMessage, async (_request, signal, call) => {
       const seen = await serviceWith(node, 'recordSeen', call).recordSeen(signal);
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
@@ -164,7 +164,7 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
         mandate,
         signal,
       );
-      return { backends: ended.map(({ pid, user, age }) => ({ pid, user, age_ms: whole(age) })) };
+      return { backends: ended.map(({ pid, user, age }) => ({ pid, user, age_ms: optionalInt64Text(age) })) };
     }),
     rejoin: unary(
       'rejoin',

@@ -14,16 +14,16 @@ const optionalText = z.codec(text, z.string().optional(), {
   encode: (value) => value ?? '',
 });
 
-const integer = z.codec(int64Text, z.number(), { decode: Number, encode: whole });
+const integer = z.codec(int64Text, z.number(), { decode: Number, encode: optionalInt64Text });
 
 /** On the wire, -1 means "unknown". */
 const optionalInteger = z.codec(int64Text, z.number().optional(), {
   decode: (sent) => (Number(sent) < 0 ? undefined : Number(sent)),
-  encode: whole,
+  encode: optionalInt64Text,
 });
 
 /** Rounds a number, and formats it as a decimal string for an int64 field. Undefined becomes -1. */
-export function whole(value: number | undefined): string {
+export function optionalInt64Text(value: number | undefined): string {
   return String(value === undefined ? -1 : Math.round(value));
 }
 

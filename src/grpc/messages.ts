@@ -101,7 +101,7 @@ export const rejoinResponse = z.object({
   commands: z.array(z.string()).max(64),
 });
 
-export const anything = z.object({});
+export const anyMessage = z.object({});
 
 /**
  * The gRPC metadata key that says which member a call is about. Callers set it only if that member and the gRPC server

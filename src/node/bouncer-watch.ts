@@ -13,7 +13,7 @@ export interface BouncerWatchOptions {
   readonly interval?: Milliseconds;
 }
 
-export type BouncerNews =
+export type BouncerReading =
   | { readonly kind: 'unknown' }
   /** `problems` has one error message for each PgBouncer that did not answer. */
   | { readonly kind: 'asked'; readonly problems: readonly string[] };
@@ -24,14 +24,14 @@ const INTERVAL: Milliseconds = 5_000;
 export class BouncerWatch implements Service {
   readonly name = 'bouncer-watch';
   readonly #options: BouncerWatchOptions;
-  #lastResult: BouncerNews = { kind: 'unknown' };
+  #lastResult: BouncerReading = { kind: 'unknown' };
   #answeredAt: Milliseconds | undefined;
 
   constructor(options: BouncerWatchOptions) {
     this.#options = options;
   }
 
-  get news(): BouncerNews {
+  get reading(): BouncerReading {
     return this.#lastResult;
   }
 

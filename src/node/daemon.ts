@@ -23,7 +23,7 @@ import { Rejoin, type RejoinParts } from './rejoin.js';
 import { TopologyPublisher } from './topology-publisher.js';
 
 /** What `pgcm supervise` needs: its options, and access to PostgreSQL, PgBouncer, etcd and the cluster manager. */
-export interface SuperviseSurroundings {
+export interface SuperviseAdapters {
   readonly manager: ClusterManager;
   readonly postgres: Postgres;
   readonly bouncers: readonly Bouncer[];
@@ -77,7 +77,7 @@ interface Publishing {
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 
 /** Wires up the components of `pgcm supervise`. Most of them are defined in this folder. */
-export function superviseDaemon(outside: SuperviseSurroundings): SuperviseDaemon {
+export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   const { manager, postgres, routes, lock, history, evidence, log, etcdTimeout } = outside;
   const localName = (signal: AbortSignal): Promise<string> => manager.localName(signal);
   const publishing = publishingParts(outside, localName);
@@ -111,7 +111,7 @@ export function superviseDaemon(outside: SuperviseSurroundings): SuperviseDaemon
 
 /** Creates the components that detect the primary and publish its address. */
 function publishingParts(
-  outside: SuperviseSurroundings,
+  outside: SuperviseAdapters,
   localName: (signal: AbortSignal) => Promise<string>,
 ): Publishing {
   const { manager, postgres, routes, dataDirectory, log, vitals } = outside;
@@ -159,7 +159,7 @@ function publishingParts(
 
 /** Creates the components that pause and resume the PgBouncers on this host. */
 function pausingParts(
-  { bouncers: all, proxy, bouncerTimeout, log }: SuperviseSurroundings,
+  { bouncers: all, proxy, bouncerTimeout, log }: SuperviseAdapters,
   publisher: Publisher,
 ): { readonly bouncers: LocalBouncers; readonly keeper: PauseManager } {
   const keeper = new PauseManager({

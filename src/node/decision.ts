@@ -7,14 +7,14 @@ import { monotonic } from '../util/clock.js';
  * or says why the route stays unchanged. If `early` is true, the cluster manager might not report this member as the
  * primary yet.
  */
-export type Wanted =
+export type WantedRoute =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
   | { readonly kind: 'keep'; readonly why: string };
 
 /** A view (the state of the cluster, as read from the cluster manager), and the route that follows from it. */
 export interface Decision {
   readonly topology: Topology;
-  readonly wanted: Wanted;
+  readonly wanted: WantedRoute;
 }
 
 /**
@@ -96,7 +96,7 @@ export class OwnPromotion {
    * @param began when the view of the cluster was requested
    * @param local the name of this node
    */
-  wanted(topology: Topology, began: Milliseconds, local: string): Wanted {
+  wanted(topology: Topology, began: Milliseconds, local: string): WantedRoute {
     const since = this.#role.promotedSince;
     const { primary } = topology;
     // A view can confirm the promotion only if the view was requested after the promotion. An older view may be left
@@ -128,7 +128,7 @@ export function wantedPrimary(
   topology: Topology,
   local: string,
   role: { readonly promotedHere: boolean },
-): Wanted {
+): WantedRoute {
   if (!topology.quorum) return { kind: 'keep', why: 'this partition of the cluster has no quorum' };
   const { primary } = topology;
   switch (primary.kind) {

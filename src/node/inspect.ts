@@ -38,7 +38,7 @@ const INSPECTION_TIMEOUT: Milliseconds = 30_000;
  * How long pgcm caches the cluster state reported by the cluster manager. Refreshing it can mean running a command-line
  * tool, which is slow on a busy host.
  */
-export const RECENT: Milliseconds = 1_500;
+export const MAX_VIEW_AGE: Milliseconds = 1_500;
 
 /**
  * Checks all parts of this node at the same time. If the signal is aborted, each part that has not answered counts as
@@ -54,7 +54,7 @@ export async function checkHealth(
       manager.name,
       async (on) => {
         node = await manager.localName(on);
-        requireOperable((cluster.recent(RECENT) ?? (await manager.look(on))).topology);
+        requireOperable((cluster.recent(MAX_VIEW_AGE) ?? (await manager.look(on))).topology);
       },
     ],
     [

@@ -5,7 +5,7 @@ import type { NodeApi, PauseOrder } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 
 /** The part of `pgcm supervise` that pauses PgBouncer on hosts without a `pgcm proxy`. */
-export interface Keeper {
+export interface LocalPauser {
   readonly paused: boolean;
   pause(order: PauseOrder, primary: Address | undefined, signal: AbortSignal): Promise<void>;
   resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
@@ -14,7 +14,7 @@ export interface Keeper {
 export interface LocalBouncersOptions {
   /** A client for the control socket of this node's `pgcm proxy`. */
   readonly proxy: Pick<NodeApi, 'healthCheck' | 'pause' | 'resume'>;
-  readonly keeper: Keeper;
+  readonly keeper: LocalPauser;
   readonly bouncers: readonly Bouncer[];
   /** The published address of the primary. */
   readonly primary: () => Address | undefined;

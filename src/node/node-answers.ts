@@ -1,17 +1,17 @@
 import type { Member, Topology } from '../domain/cluster.js';
-import { no, OLDEST_HEARD, yes, type HealthAnswer } from '../domain/health.js';
+import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../domain/health.js';
 import type { RouteReading } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { formatDuration } from '../util/durations.js';
 import { formatSize } from '../util/sizes.js';
-import type { BouncerNews } from './bouncer-watch.js';
+import type { BouncerReading } from './bouncer-watch.js';
 import type { ClusterWatch } from './cluster-watch.js';
-import type { ReplicaNews, RoleNews } from './postgres-monitor.js';
+import type { ReplicaReading, RoleReading } from './postgres-monitor.js';
 
-export interface NodeKnowledge {
-  readonly postgres: { readonly role: RoleNews; readonly replication: ReplicaNews };
-  readonly bouncers: { readonly news: BouncerNews };
+export interface NodeAnswersParts {
+  readonly postgres: { readonly role: RoleReading; readonly replication: ReplicaReading };
+  readonly bouncers: { readonly reading: BouncerReading };
   readonly publisher: {
     readonly published: RouteReading | undefined;
     readonly localName: string | undefined;
@@ -34,9 +34,9 @@ export interface NodeKnowledge {
  * no other node can be primary while the cluster manager on this node has quorum and reports this node as the primary.
  */
 export class NodeAnswers {
-  readonly #known: NodeKnowledge;
+  readonly #known: NodeAnswersParts;
 
-  constructor(known: NodeKnowledge) {
+  constructor(known: NodeAnswersParts) {
     this.#known = known;
   }
 
@@ -59,12 +59,13 @@ export class NodeAnswers {
   replica(mostLag: number): HealthAnswer {
     const why = this.#whyNot(true);
     if (why !== undefined) return no(why);
-    const { replication: news } = this.#known.postgres;
-    if (news.kind === 'unknown') return no(`it is not known whether this standby receives WAL: ${news.why}`);
-    const age = monotonic() - news.at;
-    if (age > OLDEST_HEARD)
+    const { replication: reading } = this.#known.postgres;
+    if (reading.kind === 'unknown')
+      return no(`it is not known whether this standby receives WAL: ${reading.why}`);
+    const age = monotonic() - reading.at;
+    if (age > MAX_STATE_AGE)
       return no(`this standby last reported its replication state ${formatAge(age)} ago`);
-    const { receiving, lag } = news.replication;
+    const { receiving, lag } = reading.replication;
     if (!receiving) return no('a standby that receives no WAL now');
     if (lag === undefined) return no('a standby whose lag is not known yet');
     if (lag > mostLag)
@@ -99,10 +100,10 @@ export class NodeAnswers {
   ready(): HealthAnswer {
     const { publisher, bouncers, cluster } = this.#known;
     const ready = clusterReady(publisher.published, cluster);
-    const { news } = bouncers;
+    const { reading } = bouncers;
     if (!ready.ok) return ready;
-    if (news.kind === 'unknown') return no('the PgBouncers were not asked yet');
-    if (news.problems.length > 0) return no(news.problems.join('; '));
+    if (reading.kind === 'unknown') return no('the PgBouncers were not asked yet');
+    if (reading.problems.length > 0) return no(reading.problems.join('; '));
     return ready;
   }
 
@@ -112,12 +113,12 @@ export class NodeAnswers {
    * @returns what is wrong, or undefined
    */
   #whyNot(standby: boolean): string | undefined {
-    const { role: news } = this.#known.postgres;
-    if (news.kind === 'never-asked') return 'PostgreSQL was not asked yet';
-    if (news.kind === 'silent') return `PostgreSQL does not answer: ${news.why}`;
-    const age = monotonic() - news.at;
-    if (age > OLDEST_HEARD) return `PostgreSQL last answered ${formatAge(age)} ago`;
-    if (news.inRecovery !== standby)
+    const { role: reading } = this.#known.postgres;
+    if (reading.kind === 'never-asked') return 'PostgreSQL was not asked yet';
+    if (reading.kind === 'silent') return `PostgreSQL does not answer: ${reading.why}`;
+    const age = monotonic() - reading.at;
+    if (age > MAX_STATE_AGE) return `PostgreSQL last answered ${formatAge(age)} ago`;
+    if (reading.inRecovery !== standby)
       return standby
         ? 'not a standby: PostgreSQL is not in recovery'
         : 'a standby: PostgreSQL is in recovery';
@@ -143,7 +144,7 @@ export class NodeAnswers {
   }
 
   #recentTopology(): Topology | undefined {
-    return this.#known.cluster.recent(OLDEST_HEARD)?.topology;
+    return this.#known.cluster.recent(MAX_STATE_AGE)?.topology;
   }
 }
 
@@ -163,8 +164,8 @@ export function clusterReady(
  * node has lost it, the other nodes might have promoted another primary.
  */
 function whyNoQuorum(cluster: Pick<ClusterWatch, 'recent'>): string | undefined {
-  const look = cluster.recent(OLDEST_HEARD)?.topology;
-  if (look === undefined) return `the cluster manager did not answer in the last ${formatAge(OLDEST_HEARD)}`;
+  const look = cluster.recent(MAX_STATE_AGE)?.topology;
+  if (look === undefined) return `the cluster manager did not answer in the last ${formatAge(MAX_STATE_AGE)}`;
   return look.quorum ? undefined : 'this partition of the cluster has no quorum';
 }
 

@@ -19,7 +19,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { LogOnce } from '../util/log-once.js';
 import { SharedQuestions } from '../util/shared-questions.js';
 import type { ClusterWatch } from './cluster-watch.js';
-import { checkHealth, inspectNode, RECENT, type NodeParts } from './inspect.js';
+import { checkHealth, inspectNode, MAX_VIEW_AGE, type NodeParts } from './inspect.js';
 import { UNNAMED } from './janitor.js';
 import type { MandateGate } from './mandate-gate.js';
 import type { Rejoin } from './rejoin.js';
@@ -144,7 +144,7 @@ export class SuperviseNode implements NodeService {
   ): Promise<{ readonly target: Located; readonly isHere: boolean }> {
     const { manager, cluster, postgres } = this.#parts;
     const local = await manager.localName(signal);
-    const recent = cluster.recent(RECENT);
+    const recent = cluster.recent(MAX_VIEW_AGE);
     // `recent` comes from a cache, and can be more than a second old. Use this cached view if it shows a suitable
     // target, and shows this node as the primary. That is safe, because the target is verified again before the move.
     // In all other cases, ask the cluster manager for the current state, because a standby may have become ready in the

@@ -26,13 +26,13 @@ export interface PostgresMonitorOptions {
 }
 
 /** Whether PostgreSQL was in recovery at the last check, or why this is unknown. `at` is the time of the query. */
-export type RoleNews =
+export type RoleReading =
   | { readonly kind: 'never-asked' }
   | { readonly kind: 'answered'; readonly inRecovery: boolean; readonly at: Milliseconds }
   | { readonly kind: 'silent'; readonly why: string };
 
 /** The replication state of the standby on this node, or why it is not known. `at` is the time of the query. */
-export type ReplicaNews =
+export type ReplicaReading =
   | { readonly kind: 'unknown'; readonly why: string }
   | { readonly kind: 'known'; readonly replication: Replication; readonly at: Milliseconds };
 
@@ -63,8 +63,8 @@ export class PostgresMonitor implements Service {
   readonly #roleChanged = new WakeUp();
   /** The last answer to `probe`. Undefined before the first answer. */
   readonly #probed = new Latest<Probe | undefined>(undefined);
-  #role: RoleNews = { kind: 'never-asked' };
-  #replication: ReplicaNews = { kind: 'unknown', why: 'PostgreSQL was not asked yet' };
+  #role: RoleReading = { kind: 'never-asked' };
+  #replication: ReplicaReading = { kind: 'unknown', why: 'PostgreSQL was not asked yet' };
   #checkReplicationAt: Milliseconds = 0;
   #answeredAt: Milliseconds | undefined;
   /**
@@ -84,11 +84,11 @@ export class PostgresMonitor implements Service {
     this.#options = options;
   }
 
-  get role(): RoleNews {
+  get role(): RoleReading {
     return this.#role;
   }
 
-  get replication(): ReplicaNews {
+  get replication(): ReplicaReading {
     return this.#replication;
   }
 

@@ -210,7 +210,7 @@ export class Publisher implements Service {
    */
   async #decideAndPublish(look: Look, signal: AbortSignal): Promise<boolean> {
     const { writer, manager, retryInterval } = this.#options;
-    const { value: news } = this.#changeCount;
+    const { value: changeCount } = this.#changeCount;
     let decision: Decision;
     try {
       decision = await this.#decide(look, signal);
@@ -234,12 +234,12 @@ export class Publisher implements Service {
       }
       // Report 'published' only if neither the route nor PostgreSQL's role has changed during this pass. After a
       // change, the next pass of the loop still has work to do.
-      if (isRight && this.#changeCount.value === news) manager.hint('published');
+      if (isRight && this.#changeCount.value === changeCount) manager.hint('published');
       return isRight;
     } catch (error) {
       if (signal.aborted) return false;
       this.#warn(events.publishError, describeError(error), { next_try: formatDuration(retryInterval) });
-      if (this.#changeCount.value === news) await this.#changeCount.changed(retryInterval, signal);
+      if (this.#changeCount.value === changeCount) await this.#changeCount.changed(retryInterval, signal);
       manager.hint('publishing-failed');
       return false;
     }

@@ -12,7 +12,7 @@ import type { Service } from '../util/service-group.js';
 import { SharedQuestions } from '../util/shared-questions.js';
 import { STUCK_AFTER } from '../util/vitals.js';
 import { ClusterWatch } from './cluster-watch.js';
-import type { SuperviseSurroundings } from './daemon.js';
+import type { SuperviseAdapters } from './daemon.js';
 import { checkHealth, inspectNode, type NodeParts } from './inspect.js';
 import { Janitor } from './janitor.js';
 import { MandateGate } from './mandate-gate.js';
@@ -22,8 +22,8 @@ import { Publisher } from './publisher.js';
 import { TopologyPublisher } from './topology-publisher.js';
 
 /** The options and dependencies of a `pgcm supervise` whose PostgreSQL servers are on other hosts. */
-export interface RemoteSurroundings extends Pick<
-  SuperviseSurroundings,
+export interface RemoteDaemonParts extends Pick<
+  SuperviseAdapters,
   | 'manager'
   | 'routes'
   | 'topologies'
@@ -54,7 +54,7 @@ export interface RemoteDaemon {
  * can run at the same time, on different hosts. The instances need no leader: each one tries to publish the address of
  * a new primary, and etcd accepts only the first write.
  */
-export function remoteDaemon(outside: RemoteSurroundings): RemoteDaemon {
+export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
   const { manager, routes, log, vitals, etcdTimeout, retryInterval } = outside;
   const cluster = new ClusterWatch(manager, outside.allows);
   const topologies = new TopologyPublisher({
@@ -91,14 +91,14 @@ const noBouncers: NodeParts['bouncers'] = {
 
 /** Serves the failover API. Requests about a specific member go to the object that `on(member)` returns. */
 class RemoteNodes implements Partial<NodeService> {
-  readonly #outside: RemoteSurroundings;
+  readonly #outside: RemoteDaemonParts;
   readonly #parts: Omit<NodeParts, 'postgres'>;
   readonly #cluster: ClusterWatch;
   readonly #gate: MandateGate;
   readonly #questions = new SharedQuestions();
   readonly #members = new Map<string, SuperviseNode>();
 
-  constructor(outside: RemoteSurroundings, cluster: ClusterWatch) {
+  constructor(outside: RemoteDaemonParts, cluster: ClusterWatch) {
     const { manager, routes, mandates, etcdTimeout } = outside;
     this.#outside = outside;
     this.#cluster = cluster;

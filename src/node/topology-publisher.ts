@@ -12,9 +12,9 @@ import { LogOnce } from '../util/log-once.js';
 import { runServices, type Service } from '../util/service-group.js';
 import { WakeUp } from '../util/wake-up.js';
 import type { ClusterWatch } from './cluster-watch.js';
-import { PRIMARY_HEAD_START, type Decision, type Wanted } from './decision.js';
+import { PRIMARY_HEAD_START, type Decision, type WantedRoute } from './decision.js';
 import type { RouteWriter } from './publisher.js';
-import { difference, viewOf } from './topology-view.js';
+import { compareTopologies, viewOf } from './topology-view.js';
 
 export interface TopologyPublisherOptions {
   readonly topologies: TopologyStore;
@@ -148,7 +148,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     const senders = isHere ? await postgres.senders(signal) : [];
     const view = await this.#view(topology, wanted, senders, signal);
     if (view === undefined) return undefined;
-    const what = difference(view, this.#published);
+    const what = compareTopologies(view, this.#published);
     if (what === 'none') {
       this.#membersDifferSince = undefined;
       return undefined;
@@ -200,7 +200,7 @@ export class TopologyPublisher implements Service, RouteWriter {
    * Whether the topology in etcd has been wrong about the primary for so long that this process has to step in.
    * Normally, `pgcm supervise` on the primary corrects the topology first.
    */
-  #differsForLong(wanted: Wanted): boolean {
+  #differsForLong(wanted: WantedRoute): boolean {
     const published = this.#published?.primary;
     const name = wanted.kind === 'primary' ? wanted.name : undefined;
     const right =
@@ -217,7 +217,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** The view to publish. Undefined if the system identifier or the timeline is not known. */
   async #view(
     topology: Topology,
-    wanted: Wanted,
+    wanted: WantedRoute,
     senders: Parameters<typeof viewOf>[0]['senders'],
     signal: AbortSignal,
   ): Promise<PublishedTopology | undefined> {
@@ -246,7 +246,7 @@ export class TopologyPublisher implements Service, RouteWriter {
    * The timeline of the primary. If the primary is on another node, this is the timeline of the WAL that the local
    * standby receives.
    */
-  async #timeline(wanted: Wanted, signal: AbortSignal): Promise<number | undefined> {
+  async #timeline(wanted: WantedRoute, signal: AbortSignal): Promise<number | undefined> {
     const { localName, local, postgres } = this.#options;
     // While there is no primary, keep the published timeline.
     if (wanted.kind === 'keep') return this.#published?.timeline;

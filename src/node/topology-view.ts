@@ -64,7 +64,7 @@ function rounded(bytes: number): number {
 /**
  * Compares two topologies. Returns 'lag' if they differ only in replication lag, and 'more' for any other difference.
  */
-export function difference(
+export function compareTopologies(
   one: PublishedTopology,
   other: PublishedTopology | undefined,
 ): 'none' | 'lag' | 'more' {

@@ -1,10 +1,10 @@
-import type { Leads } from '../domain/bouncer-config.js';
+import type { PrimaryDatabases } from '../domain/bouncer-config.js';
 
 /**
  * Finds the databases in a pgbouncer.ini that list `address` in their `host=` setting. Does not follow %include lines.
  * For the format see https://www.pgbouncer.org/config.html, "Section [databases]".
  */
-export function leadsTo(ini: string, address: string): Leads {
+export function leadsTo(ini: string, address: string): PrimaryDatabases {
   const databases = new Map<string, string>();
   const named = new Set<string>();
   let otherwise: string | undefined;

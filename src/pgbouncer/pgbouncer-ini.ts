@@ -1,5 +1,5 @@
 import type { PauseScope } from '../domain/bouncer.js';
-import type { BouncerConfig, Leads, WrittenConfig } from '../domain/bouncer-config.js';
+import type { BouncerConfig, PrimaryDatabases, WrittenConfig } from '../domain/bouncer-config.js';
 import { PgcmError } from '../domain/errors.js';
 import type { RouteView } from '../domain/route-view.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -26,7 +26,7 @@ export class PgBouncerIni implements BouncerConfig {
   readonly #file: TemplateFile;
   /** The content of pgbouncer.ini, or undefined if it is not known. */
   #text: string | undefined;
-  #leads: Leads | undefined;
+  #leads: PrimaryDatabases | undefined;
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -106,7 +106,7 @@ function guessScope(template: Template): PauseScope {
   return scopeOf(views.map((view) => leadsTo(template.render(view), host)));
 }
 
-function scopeOf(all: readonly Leads[]): PauseScope {
+function scopeOf(all: readonly PrimaryDatabases[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
   // If no database in pgbouncer.ini points to the primary, the databases of the primary are presumably defined in an

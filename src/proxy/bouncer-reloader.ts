@@ -1,6 +1,6 @@
 import type { Address } from '../domain/address.js';
 import type { Bouncer, BouncerDatabase } from '../domain/bouncer.js';
-import type { Leads } from '../domain/bouncer-config.js';
+import type { PrimaryDatabases } from '../domain/bouncer-config.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
@@ -14,7 +14,7 @@ const VERIFY_LIMIT: Milliseconds = 1_000;
 /** The route (the primary's address) as it was written to PgBouncer's config file. */
 export interface WrittenRoute {
   readonly address: Address;
-  readonly leads: Leads;
+  readonly leads: PrimaryDatabases;
   /** The version of the config file. It increases each time this process changes the file. */
   readonly version: number;
 }
@@ -92,7 +92,7 @@ export class BouncerReloader {
  */
 export function findMismatch(
   databases: readonly BouncerDatabase[],
-  leads: Leads,
+  leads: PrimaryDatabases,
   address: string,
 ): string | undefined {
   for (const [name, host] of leads.databases) {

@@ -3,7 +3,7 @@ import type { Bouncer } from '../domain/bouncer.js';
 import type { BouncerConfig } from '../domain/bouncer-config.js';
 import type { Log } from '../domain/log.js';
 import type { Output } from '../domain/output.js';
-import type { LifeProbe, RouteProbe } from '../domain/route-probe.js';
+import type { PrimaryProbe, RouteProbe } from '../domain/route-probe.js';
 import type { PauseRequests, Registration, RouteStore, TopologyStore } from '../domain/stores.js';
 import type { ProxyState } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -55,7 +55,7 @@ export interface ProxyParts {
 
 /** What is needed to hold clients (make them wait) while the primary is lost. */
 export interface HoldParts {
-  readonly probe: LifeProbe;
+  readonly probe: PrimaryProbe;
   /** The option probe-interval. */
   readonly interval: Milliseconds;
   /** The option hold-timeout. */

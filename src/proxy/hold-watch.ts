@@ -4,7 +4,7 @@ import { events } from '../domain/events.js';
 import type { HoldState } from '../domain/hold.js';
 import type { Log } from '../domain/log.js';
 import type { Revision, Route } from '../domain/route.js';
-import type { LifeProbe, ProbeFinding } from '../domain/route-probe.js';
+import type { PrimaryProbe, ProbeFinding } from '../domain/route-probe.js';
 import type { ProxyPause } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
@@ -25,7 +25,7 @@ export interface HoldWatchOptions {
   readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status'>;
   /** Whether a switchover has paused the clients of this proxy. The primary is not probed during such a pause. */
   readonly pause: Latest<ProxyPause>;
-  readonly probe: LifeProbe;
+  readonly probe: PrimaryProbe;
   readonly isLost: () => boolean;
   /** Closes this host's connections to a lost or replaced primary. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;

@@ -1,11 +1,11 @@
-import { no, OLDEST_HEARD, yes, type HealthAnswer } from '../domain/health.js';
+import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../domain/health.js';
 import type { Route } from '../domain/route.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { formatDuration } from '../util/durations.js';
 import type { RouteState, VerifiedRoute } from './route-applier.js';
 
-export interface ProxyKnowledge {
+export interface ProxyAnswersParts {
   readonly proxy: {
     readonly state: RouteState;
     readonly verified: { readonly value: VerifiedRoute | undefined };
@@ -17,7 +17,7 @@ export interface ProxyKnowledge {
 }
 
 /** How often the proxy must poll its PgBouncers, so that it can answer HTTP health checks from recent data. */
-export const LOOK_INTERVAL_FOR_ANSWERS: Milliseconds = 1_250;
+export const HEALTH_POLL_INTERVAL: Milliseconds = 1_250;
 
 /** /readyz fails if the last poll of the PgBouncers failed, or is older than this. */
 const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
@@ -28,15 +28,15 @@ const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
  * another host would not help.
  */
 export class ProxyAnswers {
-  readonly #known: ProxyKnowledge;
+  readonly #known: ProxyAnswersParts;
 
-  constructor(known: ProxyKnowledge) {
+  constructor(known: ProxyAnswersParts) {
     this.#known = known;
   }
 
   /** Whether every PgBouncer of this host points to the primary that is published in etcd. */
   primary(): HealthAnswer {
-    return this.#leads(OLDEST_HEARD);
+    return this.#leads(MAX_STATE_AGE);
   }
 
   /** Like `primary()`, but tolerates older poll results, up to OLDEST_CHECK_IF_READY. */

@@ -7,10 +7,10 @@ import { packageFile } from '../util/package-root.js';
 import { newPassword } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
 import { reading, withEtcd } from './etcd.js';
-import type { Surroundings } from './init.js';
+import type { InitOptions } from './init.js';
 import { places, ports } from './places.js';
 import { until } from './steps.js';
-import { allOfPgcm, type System } from './system.js';
+import { groupReadable, type System } from './system.js';
 
 const INI = `${places.bouncer}/pgbouncer.ini`;
 const USERS = `${places.bouncer}/userlist.txt`;
@@ -23,7 +23,7 @@ const file = { owner: 'pgcm-proxy:postgres', mode: 0o640 };
 /** Returns pgcm's password for the admin console of the local PgBouncer. Generates the password on first use. */
 export async function bouncerPassword(system: System): Promise<string> {
   const password = (await system.read(places.bouncerPassword))?.trim() ?? newPassword();
-  await system.write(places.bouncerPassword, `${password}\n`, allOfPgcm);
+  await system.write(places.bouncerPassword, `${password}\n`, groupReadable);
   return password;
 }
 
@@ -69,7 +69,7 @@ export async function startBouncer(
  * Waits until the proxy of this host reports in etcd that its PgBouncer works. The proxy can take a few seconds to
  * notice that PgBouncer has started. Until then, `pgcm failover` would refuse to run.
  */
-export async function waitForProxy(etcdEndpoints: readonly string[], given: Surroundings): Promise<void> {
+export async function waitForProxy(etcdEndpoints: readonly string[], given: InitOptions): Promise<void> {
   const { log, signal } = given;
   const isReadyHere = ({ host, route, error, bouncers }: ProxyState): boolean =>
     host === hostname() && route !== undefined && error === '' && bouncers.every((one) => one.error === '');

@@ -99,7 +99,7 @@ export function fingerprintOf(cert: string): Buffer {
 }
 
 /** Whether the certificate is due for renewal: less than a third of its lifetime is left. */
-export function isDue(cert: string, now: number): boolean {
+export function isRenewalDue(cert: string, now: number): boolean {
   const { validFrom, validTo } = new X509Certificate(cert);
   const [from, to] = [Date.parse(validFrom), Date.parse(validTo)];
   return now > to - (to - from) / 3;

@@ -3,7 +3,7 @@ import type { ClusterSecrets } from './cluster-secrets.js';
 import { databaseHostConfig, postgresSettings, type Settings } from './configuration.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
-import { allOfPgcm, everybody, onlyJoinService, onlyPostgres, type System } from './system.js';
+import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from './system.js';
 
 /** Writes the files that PostgreSQL and pgcm need on a database host. */
 export async function configureDatabaseHost(
@@ -19,9 +19,9 @@ export async function configureDatabaseHost(
   // When another database host runs `pgcm join`, this host sends it the secrets from `places.secrets`.
   await system.write(places.secrets, `${JSON.stringify(secrets, undefined, 2)}\n`, onlyJoinService);
   await system.write(places.standbyPassfile, `*:*:*:replicator:${standby}\n`, onlyPostgres);
-  await system.write(places.proxyPassword, `${proxy}\n`, allOfPgcm);
-  await system.write(places.postgresSettings, postgresSettings, everybody);
-  await system.create(places.config, databaseHostConfig(host, secrets.place, etcd), everybody);
+  await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
+  await system.write(places.postgresSettings, postgresSettings, worldReadable);
+  await system.create(places.config, databaseHostConfig(host, secrets.place, etcd), worldReadable);
   await writeAppPassfile(system, secrets.passwords);
   await bouncerPassword(system);
 }

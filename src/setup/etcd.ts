@@ -6,10 +6,10 @@ import { appHostRights } from '../etcd/rights.js';
 import { DATABASE_HOST } from './certificates.js';
 import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
 import type { Host } from './host.js';
-import type { Surroundings } from './init.js';
+import type { InitOptions } from './init.js';
 import { places } from './places.js';
 import { until } from './steps.js';
-import { everybody, type System } from './system.js';
+import { worldReadable, type System } from './system.js';
 
 const UNIT = 'pgcm-etcd';
 const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
@@ -29,7 +29,7 @@ export const reading = { pollInterval: 60_000, getTimeout: 5_000 };
 /** Connects to etcd with the certificate of this host, and closes the connection after `work`. */
 export async function withEtcd<T>(
   endpoints: readonly string[],
-  given: Pick<Surroundings, 'system' | 'log' | 'externalEtcd'>,
+  given: Pick<InitOptions, 'system' | 'log' | 'externalEtcd'>,
   work: (etcd: Etcd) => Promise<T>,
 ): Promise<T> {
   const etcd = await (given.externalEtcd?.open() ?? connect(endpoints, given));
@@ -42,7 +42,7 @@ export async function withEtcd<T>(
 
 async function connect(
   endpoints: readonly string[],
-  { system, log }: Pick<Surroundings, 'system' | 'log'>,
+  { system, log }: Pick<InitOptions, 'system' | 'log'>,
 ): Promise<Etcd> {
   const read = async (path: string): Promise<Buffer> => Buffer.from((await system.read(path)) ?? '');
   const tls = { ca: await read(places.ca), cert: await read(places.cert), key: await read(places.key) };
@@ -74,13 +74,13 @@ export async function startFirstMember(
 ): Promise<void> {
   const start: EtcdStart = { host, members: [`${host.name}=${peerUrl(host.address)}`], state: 'new' };
   const known = await system.read(places.etcdSettings);
-  if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), everybody);
+  if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), worldReadable);
   await system.enable(UNIT);
   await until('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
   if (known !== undefined && known !== etcdSettings(start)) return;
   // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
   // etcd data.
-  await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), everybody);
+  await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), worldReadable);
 }
 
 /** @throws PgcmError if etcd does not answer */
@@ -134,11 +134,11 @@ async function withJoinLock<T>(
  * receives the data but does not vote. It becomes a voting member when the third host joins.
  * @returns whether etcd runs on this host
  */
-export function joinEtcd(etcd: Etcd, given: Surroundings): Promise<boolean> {
+export function joinEtcd(etcd: Etcd, given: InitOptions): Promise<boolean> {
   return withJoinLock(etcd, given.host.name, given.signal, () => addMember(etcd, given));
 }
 
-async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
+async function addMember(etcd: Etcd, given: InitOptions): Promise<boolean> {
   const { system, host, signal } = given;
   const admin = new EtcdAdmin(etcd);
   const url = peerUrl(host.address);
@@ -160,7 +160,7 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
     member.peerUrls.map((peer) => `${isThis(member) ? host.name : member.name}=${peer}`),
   );
   const settings = etcdSettings({ host, members: started, state: 'existing' });
-  await system.write(places.etcdSettings, settings, everybody);
+  await system.write(places.etcdSettings, settings, worldReadable);
   await system.enable(UNIT);
   const hasStarted = async (): Promise<boolean> =>
     (await admin.members(signal)).some((member) => isThis(member) && member.name !== '');
@@ -178,7 +178,7 @@ async function addMember(etcd: Etcd, given: Surroundings): Promise<boolean> {
  * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner is still catching
  * up, and for a few seconds after a membership change.
  */
-async function letLearnerVote(members: readonly EtcdMember[], given: Surroundings): Promise<void> {
+async function letLearnerVote(members: readonly EtcdMember[], given: InitOptions): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);
   if (learner === undefined) return;
   // The request must reach the etcd leader, so pass the addresses of all voting members.

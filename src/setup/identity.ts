@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import {
   appHost,
   DATABASE_HOST,
-  isDue,
+  isRenewalDue,
   newKey,
   publicKeyOf,
   sign,
@@ -11,7 +11,7 @@ import {
 } from './certificates.js';
 import { ownAddresses, type Host } from './host.js';
 import { places } from './places.js';
-import { allOfPgcm, everybody, onlyJoinService, onlyPostgres, type System } from './system.js';
+import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from './system.js';
 
 /**
  * Returns the private key of this host, and creates it on first use. The key never leaves this host, and stays the same
@@ -21,7 +21,7 @@ export async function ownKey(system: System): Promise<string> {
   const known = await system.read(places.key);
   if (known !== undefined) return known;
   const key = newKey();
-  await system.write(places.key, key, allOfPgcm);
+  await system.write(places.key, key, groupReadable);
   return key;
 }
 
@@ -50,16 +50,16 @@ export async function signOwnCertificate(
   signal: AbortSignal,
 ): Promise<boolean> {
   const known = await system.read(places.postgresCert);
-  if (known !== undefined && !isDue(known, Date.now())) return false;
+  if (known !== undefined && !isRenewalDue(known, Date.now())) return false;
   const key = await ownKey(system);
   const cert = await sign(authority, publicKeyOf(key), databaseSubject(host), signal);
-  await system.write(places.ca, authority.cert, everybody);
+  await system.write(places.ca, authority.cert, worldReadable);
   await system.write(places.caKey, authority.key, onlyJoinService);
-  await system.write(places.cert, cert, everybody);
+  await system.write(places.cert, cert, worldReadable);
   await system.write(places.postgresKey, key, onlyPostgres);
   // Write this file last, because the check above skips all work if this file is up to date. If this run is interrupted
   // earlier, the next run writes all files again.
-  await system.write(places.postgresCert, cert, everybody);
+  await system.write(places.postgresCert, cert, worldReadable);
   return true;
 }
 

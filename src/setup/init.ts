@@ -16,7 +16,7 @@ import { createDatabase, createRoles, startSupervise, waitForPrimary } from './p
 import type { Step } from './steps.js';
 import type { System } from './system.js';
 
-export interface Surroundings {
+export interface InitOptions {
   readonly host: Host;
   readonly system: System;
   readonly log: Log;
@@ -29,7 +29,7 @@ export interface Surroundings {
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
  * @param data the path of an existing data directory to take over, or an empty string to create a new one
  */
-export async function initSteps(given: Surroundings, data: string): Promise<readonly Step[]> {
+export async function initSteps(given: InitOptions, data: string): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;
   const existing = data === '' ? undefined : await findExisting(system, data);
   if (existing !== undefined) await checkExisting(system, existing);
@@ -93,7 +93,7 @@ export async function initSteps(given: Surroundings, data: string): Promise<read
 
 /** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
 async function findSecrets(
-  { system, externalEtcd }: Surroundings,
+  { system, externalEtcd }: InitOptions,
   existing: Existing | undefined,
 ): Promise<ClusterSecrets> {
   const known = await system.read(places.secrets);

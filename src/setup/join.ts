@@ -10,16 +10,16 @@ import { acceptHosts, configureDatabaseHost, writeAppPassfile } from './database
 import { answers, joinEtcd, reading, stopDebiansEtcd, withEtcd } from './etcd.js';
 import { installedEtcd, installedPostgres } from './host.js';
 import { ownKey, signOwnCertificate } from './identity.js';
-import type { Surroundings } from './init.js';
+import type { InitOptions } from './init.js';
 import { ask, findAuthority } from './join-client.js';
 import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';
 import { places } from './places.js';
 import { startSupervise, waitForCopy } from './postgres.js';
 import type { Step } from './steps.js';
-import { allOfPgcm, everybody, type System } from './system.js';
+import { groupReadable, worldReadable, type System } from './system.js';
 import type { Token } from './tokens.js';
 
-export interface JoinOptions extends Surroundings {
+export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
   readonly via: string;
   readonly token: Token;
@@ -145,12 +145,12 @@ export function appSteps(given: JoinOptions): readonly Step[] {
       run: async () => {
         const answer = await askToJoin(given, { kind: 'app' }, appAnswer);
         ({ port, endpoints } = answer);
-        await system.write(places.ca, answer.authority, everybody);
-        await system.write(places.cert, answer.certificate, everybody);
-        await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, allOfPgcm);
+        await system.write(places.ca, answer.authority, worldReadable);
+        await system.write(places.cert, answer.certificate, worldReadable);
+        await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, groupReadable);
         await writeAppPassfile(system, answer.passwords);
         const etcd = externalEtcd?.settings ?? etcdAccess(answer.endpoints);
-        await system.create(places.config, appHostConfig(host, port, etcd), everybody);
+        await system.create(places.config, appHostConfig(host, port, etcd), worldReadable);
       },
     },
     {

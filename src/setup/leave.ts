@@ -12,7 +12,7 @@ import { places } from './places.js';
 import { until, type Step } from './steps.js';
 import type { System } from './system.js';
 
-export interface Departure {
+export interface LeaveOptions {
   readonly name: string;
   readonly etcd: Etcd;
   /**
@@ -25,7 +25,7 @@ export interface Departure {
 }
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
-async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advice: string): Promise<void> {
+async function requireOtherPrimary({ name, etcd, log, signal }: LeaveOptions, advice: string): Promise<void> {
   const record = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
   if (record.kind !== 'record') return;
   const { primary, claim } = record.record;
@@ -37,7 +37,7 @@ async function requireOtherPrimary({ name, etcd, log, signal }: Departure, advic
  * Deletes the etcd keys that list a host as a database node or proxy. If pgcm manages etcd, also removes the host's
  * etcd user and etcd member.
  */
-async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): Promise<void> {
+async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions): Promise<void> {
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const admin = new EtcdAdmin(etcd);
   if (!isExternalEtcd) await admin.removeUser(appHost(name), signal);
@@ -56,7 +56,7 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: Departure): P
 }
 
 /** The steps of `pgcm leave`. @param data the path of the data directory, or '' on an application host */
-export function leaveSteps(given: Departure, data: string, system: System): readonly Step[] {
+export function leaveSteps(given: LeaveOptions, data: string, system: System): readonly Step[] {
   const { etcd, isExternalEtcd, signal } = given;
   const off = (...units: readonly string[]): Promise<string> =>
     system.run('systemctl', ['disable', '--now', '--quiet', ...units]);
@@ -100,7 +100,7 @@ export function leaveSteps(given: Departure, data: string, system: System): read
       run: async () => {
         // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
         // etcd writes for some seconds.
-        if (!isExternalEtcd) await etcd.leadElsewhere(signal);
+        if (!isExternalEtcd) await etcd.moveLeader(signal);
         await forget(given);
         if (isExternalEtcd) return;
         await off('pgcm-etcd');
@@ -122,7 +122,7 @@ export function leaveSteps(given: Departure, data: string, system: System): read
  * Removes a lost host from the cluster. Throws a PgcmError with the code `refused` if the host is unknown, still runs
  * pgcm, or is still listed in etcd as the primary.
  */
-export async function removeHost(given: Departure): Promise<void> {
+export async function removeHost(given: LeaveOptions): Promise<void> {
   const { name, etcd, isExternalEtcd, log, signal } = given;
   const { members, reports } = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
   if (reports.some((report) => report.name === name)) {

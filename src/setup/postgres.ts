@@ -5,7 +5,7 @@ import { packageFile, programFile } from '../util/package-root.js';
 import type { ClusterSecrets } from './cluster-secrets.js';
 import { places } from './places.js';
 import { until } from './steps.js';
-import { everybody, onlyPostgres, type System } from './system.js';
+import { worldReadable, onlyPostgres, type System } from './system.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -24,7 +24,7 @@ export async function createDatabase(system: System, { passwords }: ClusterSecre
 export async function startSupervise(system: System): Promise<void> {
   const dropIn = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
   const settings = await system.read(packageFile('systemd', 'native.conf'));
-  const hasChanged = await system.write(dropIn, settings ?? '', everybody);
+  const hasChanged = await system.write(dropIn, settings ?? '', worldReadable);
   if (hasChanged) await system.run('systemctl', ['daemon-reload']);
   await system.enable(UNIT);
 }

@@ -4,7 +4,7 @@ import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { localBouncer } from './bouncer.js';
-import { isDue, publicKeyOf } from './certificates.js';
+import { isRenewalDue, publicKeyOf } from './certificates.js';
 import { clusterSecrets } from './cluster-secrets.js';
 import { withEndpoints } from './configuration.js';
 import { reading } from './etcd.js';
@@ -14,7 +14,7 @@ import { ask } from './join-client.js';
 import { renewAnswer } from './join-protocol.js';
 import { places } from './places.js';
 import { sql } from './postgres.js';
-import { everybody, type System } from './system.js';
+import { worldReadable, type System } from './system.js';
 
 export interface Renewal {
   readonly system: System;
@@ -37,7 +37,7 @@ export async function renew(given: Renewal): Promise<void> {
       ? await renewThroughService(given)
       : await signOwnCertificate(system, authority, await given.host(), signal);
   if (isNew) {
-    await system.write(places.reloadPending, '', everybody);
+    await system.write(places.reloadPending, '', worldReadable);
     say('this host has a new certificate, which is valid for a year');
   }
   // If a reload fails, the marker file `places.reloadPending` stays, so the next run tries again.
@@ -55,7 +55,7 @@ async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Prom
   const members = await new EtcdAdmin(etcd).members(signal);
   const endpoints = members.flatMap(({ clientUrls }) => clientUrls);
   const config = (await system.read(places.config)) ?? '';
-  if (await system.write(places.config, withEndpoints(config, endpoints), everybody)) {
+  if (await system.write(places.config, withEndpoints(config, endpoints), worldReadable)) {
     say(`etcd now has the members ${endpoints.join(', ')}`);
   }
 }
@@ -65,7 +65,7 @@ async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Prom
  */
 async function renewThroughService({ system, etcd, log, signal }: Renewal): Promise<boolean> {
   const cert = (await system.read(places.cert)) ?? '';
-  if (!isDue(cert, Date.now())) return false;
+  if (!isRenewalDue(cert, Date.now())) return false;
   const key = await ownKey(system);
   const identity = { ca: (await system.read(places.ca)) ?? '', cert, key };
   let problem: unknown;
@@ -74,7 +74,7 @@ async function renewThroughService({ system, etcd, log, signal }: Renewal): Prom
     try {
       const body = { publicKey: publicKeyOf(key) };
       const { certificate } = await ask({ host, path: '/renew' }, body, renewAnswer, identity, signal);
-      return await system.write(places.cert, certificate, everybody);
+      return await system.write(places.cert, certificate, worldReadable);
     } catch (error) {
       problem = error;
     }

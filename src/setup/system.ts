@@ -13,9 +13,9 @@ export interface Access {
   readonly mode: number;
 }
 
-export const everybody: Access = { owner: 'root:root', mode: 0o644 };
+export const worldReadable: Access = { owner: 'root:root', mode: 0o644 };
 /** Readable by the group pgcm. On Debian, PgBouncer and PostgreSQL run as the user postgres, which is in this group. */
-export const allOfPgcm: Access = { owner: 'root:pgcm', mode: 0o640 };
+export const groupReadable: Access = { owner: 'root:pgcm', mode: 0o640 };
 export const onlyPostgres: Access = { owner: 'postgres:postgres', mode: 0o600 };
 /** Readable only by the join service, which admits new hosts. For files that PostgreSQL must not read. */
 export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };

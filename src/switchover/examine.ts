@@ -3,7 +3,7 @@ import { PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
-import { refusing, switchoverFindings } from '../checks/findings/all.js';
+import { blockingFindings, switchoverFindings } from '../checks/findings/all.js';
 import { describeFinding } from '../checks/findings/finding.js';
 import { chooseTarget } from '../checks/findings/standbys.js';
 import { addressOf, observe, primaryNode, valueOf } from '../checks/observe.js';
@@ -35,7 +35,7 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
   );
   context.findings = switchoverFindings(context.facts, options, context.holder.id);
   context.plan = planFrom(context);
-  return refusing(context.findings, options);
+  return blockingFindings(context.findings, options);
 }
 
 /** A proxy or node with one of these findings is exempt: with --force, pgcm does not wait for it to pause. */
@@ -116,7 +116,7 @@ function addWaited(
       ? { ...finding, text: `${finding.text}; pgcm waited ${span}, but the problem remained` }
       : finding,
   );
-  return refusing(context.findings, context.options);
+  return blockingFindings(context.findings, context.options);
 }
 
 /**

@@ -40,7 +40,7 @@ const RETRY_INTERVAL: Milliseconds = 100;
  * `pgcm supervise` (up to a second). Use this function only for idempotent requests.
  * @param signal if it is aborted, the retries end, and the last error is thrown
  */
-export async function insist<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
+export async function retryRequest<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await ask();

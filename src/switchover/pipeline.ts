@@ -63,7 +63,7 @@ export interface PipelineResult {
 }
 
 /** Wraps a step so that it fails when its timeout expires, even if it ignores the abort signal. */
-export function bounded<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): Step<C> {
+export function withStepTimeout<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): Step<C> {
   return {
     ...step,
     run: (context, signal) =>
@@ -77,7 +77,7 @@ export function bounded<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): 
  */
 export function undoing<C>({ name, undo }: Step<C>): Step<C> {
   if (undo === undefined) throw new PgcmError('internal', `the step ${name} has no undo`);
-  return bounded({
+  return withStepTimeout({
     name: undo.name,
     describe: undo.describe,
     undoes: undo.name,

@@ -1,7 +1,7 @@
 import { quote } from '../domain/address.js';
 
 /** An expression in double braces that is valid in Go's templates, but not in Handlebars. */
-export interface GoOnly {
+export interface GoOnlyExpression {
   readonly why: string;
   readonly offset: number;
 }
@@ -18,7 +18,7 @@ export interface Translation {
    */
   readonly hasGoComment: boolean;
   /** The first `{{...}}` expression that cannot be translated. */
-  readonly goOnly: GoOnly | undefined;
+  readonly goOnly: GoOnlyExpression | undefined;
 }
 
 /**
@@ -38,7 +38,7 @@ const GO_WORDS =
  */
 export function fromGoTemplate(text: string): Translation {
   let hasGoComment = false;
-  let goOnly: GoOnly | undefined;
+  let goOnly: GoOnlyExpression | undefined;
   const translated = text.replace(MUSTACHE, (match: string, ...rest: unknown[]) => {
     const { escape = '', all = '', body } = rest.at(-1) as Record<string, string | undefined>;
     const offset = (rest.at(-3) as number) + escape.length;

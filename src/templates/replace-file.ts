@@ -45,7 +45,7 @@ export interface Attributes {
   readonly mode?: number | undefined;
 }
 
-export interface Replacing {
+export interface ReplaceOptions {
   readonly attributes?: Attributes;
   /**
    * Receives the path of the temporary file, just before that file replaces the old file. If this function throws, the
@@ -70,7 +70,7 @@ export async function writeConfigFile(
   path: string,
   text: string,
   signal: AbortSignal,
-  replacing: Replacing = {},
+  replacing: ReplaceOptions = {},
 ): Promise<'written' | 'unchanged'> {
   try {
     const target = targetOf(path);
@@ -109,7 +109,7 @@ function hasAttributes(file: Stats, { uid, gid, mode }: Attributes = {}): boolea
   );
 }
 
-interface Replacement extends Replacing {
+interface Replacement extends ReplaceOptions {
   readonly existing: Stats | undefined;
 }
 

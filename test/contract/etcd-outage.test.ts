@@ -38,12 +38,12 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('while etcd has no quorum, leadElsewhere() does not update heardAt, the time of the last answer from etcd', async () => {
+  it('while etcd has no quorum, moveLeader() does not update heardAt, the time of the last answer from etcd', async () => {
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
     await Promise.all([servers.member(1).kill(), servers.member(2).kill()]);
-    await etcd.leadElsewhere(forever).catch(() => undefined);
+    await etcd.moveLeader(forever).catch(() => undefined);
     assert.equal(etcd.heardAt, heardAt);
   });
 

@@ -3,7 +3,7 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 import { after, before, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
-import type { LifeProbe } from '../../src/domain/route-probe.js';
+import type { PrimaryProbe } from '../../src/domain/route-probe.js';
 import { HandshakeProbe } from '../../src/postgres/client/handshake-probe.js';
 import { PostgresRouteProbe } from '../../src/postgres/client/route-probe.js';
 import { eventually } from '../support/eventually.js';
@@ -140,7 +140,7 @@ describe('the probe of the primary', () => {
   });
 
   for (const kind of ['with credentials', 'without credentials'] as const) {
-    const lookerOf = ({ port }: { port: number }, timeout = 10_000): LifeProbe =>
+    const lookerOf = ({ port }: { port: number }, timeout = 10_000): PrimaryProbe =>
       kind === 'without credentials'
         ? new HandshakeProbe({ port, user: 'nobody', database: 'none', timeout })
         : probeOf({ port }, timeout);

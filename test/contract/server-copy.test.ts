@@ -17,7 +17,7 @@ import { hasCode } from '../../src/domain/errors.js';
 import type { CopyProgress } from '../../src/domain/server.js';
 import { copy } from '../../src/postgres/server/copy.js';
 import { create } from '../../src/postgres/server/create.js';
-import { findProcesses, USED_DATA } from '../../src/postgres/server/processes.js';
+import { findProcesses, DATA_DIRECTORY_VARIABLE } from '../../src/postgres/server/processes.js';
 import { markUnfinished, unfinishedWork } from '../../src/postgres/server/state-files.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
@@ -184,7 +184,10 @@ describe('copying the data of the primary', () => {
     const program = join(member.folder, 'pg_basebackup');
     writeFileSync(program, '#!/bin/sh\nread line\n', { mode: 0o700 });
     const { dataDirectory } = member.options;
-    const left = spawn(program, { env: { [USED_DATA]: dataDirectory }, stdio: ['pipe', 'ignore', 'ignore'] });
+    const left = spawn(program, {
+      env: { [DATA_DIRECTORY_VARIABLE]: dataDirectory },
+      stdio: ['pipe', 'ignore', 'ignore'],
+    });
     await eventually(async () => (await findProcesses(dataDirectory)).length === 1);
     await copyData();
     assert.equal(left.signalCode, 'SIGKILL');

@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode, type PgcmError } from '../../src/domain/errors.js';
 import { PostgresServer } from '../../src/postgres/server/server.js';
-import { findProcesses, USED_DATA } from '../../src/postgres/server/processes.js';
+import { findProcesses, DATA_DIRECTORY_VARIABLE } from '../../src/postgres/server/processes.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import type { Member } from './server-member.js';
@@ -106,7 +106,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     const { dataDirectory } = member.options;
     const program = join(member.folder, 'pg_rewind');
     copyFileSync('/bin/sleep', program);
-    const left = spawn(program, ['60'], { env: { [USED_DATA]: dataDirectory } });
+    const left = spawn(program, ['60'], { env: { [DATA_DIRECTORY_VARIABLE]: dataDirectory } });
     const ended = new Promise((resolve) => left.once('exit', (_, signal) => resolve(signal)));
     await eventually(async () => (await server.look(never)).kind === 'remains');
     await server.start(undefined, never);

@@ -2,7 +2,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import type {
   PrimaryIdentity,
   ReplicationControl,
-  ReplicationLook,
+  ReplicationSnapshot,
   ReplicationSession,
   TestRow,
   Walsender,
@@ -110,7 +110,7 @@ export class FakePrimary implements ReplicationControl {
     if (!this.checkpointerIsBusy) this.waits = names !== '';
   }
 
-  look(): ReplicationLook {
+  look(): ReplicationSnapshot {
     const walsenders = [...this.standbys].map(
       ([name, { pid, place, flushed, sent = this.flushed, state, reply, address }]): Walsender => ({
         ...{ pid, started: 'then', name, address, slot: slotOf(name), state, place, flushed },
@@ -139,7 +139,7 @@ export class FakePrimary implements ReplicationControl {
     return Promise.resolve(new FakeSession(this));
   }
 
-  lookAnew(): Promise<ReplicationLook> {
+  lookAnew(): Promise<ReplicationSnapshot> {
     if (this.orphaned)
       return Promise.reject(new PgcmError('unavailable', 'PostgreSQL accepts no connections'));
     this.did.push('look anew');
@@ -173,7 +173,7 @@ export class FakeSession implements ReplicationSession {
     return Promise.resolve();
   }
 
-  look(): Promise<ReplicationLook> {
+  look(): Promise<ReplicationSnapshot> {
     return this.#alive(() => this.#primary.look());
   }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { entitling, type Entitlement } from '../../src/domain/entitlement.js';
+import { withEntitled, type Entitlement } from '../../src/domain/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
 
@@ -64,7 +64,7 @@ describe('the record of who may be promoted', () => {
 
   it('gets a higher counter and loses its claim when the primary updates `entitled`', () => {
     const claimed = { ...record, claim: { member: 'pg02', timeline: 6 } };
-    assert.deepEqual(entitling(claimed, new Map([['pg01', 1n]])), {
+    assert.deepEqual(withEntitled(claimed, new Map([['pg01', 1n]])), {
       ...record,
       counter: 43,
       entitled: new Map([['pg01', 1n]]),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { EtcdLockView, type LeaseLookCalls } from '../../src/etcd/stores/lock-view.js';
+import { EtcdLockView, type LockViewCalls } from '../../src/etcd/stores/lock-view.js';
 import { monotonic } from '../../src/util/clock.js';
 
 const forever = new AbortController().signal;
@@ -14,7 +14,7 @@ type Over<T> = (elapsed: number) => T;
  * @param remaining the lease's remaining TTL in ms, or undefined once the lease has expired
  * @param term the Raft term of etcd. The term increases when etcd elects a new leader
  */
-function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LeaseLookCalls {
+function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LockViewCalls {
   const begun = monotonic();
   const kv = { key: '/master/a', value: Buffer.alloc(0), createRevision: 7n, modRevision: 7n, lease: 10n };
   return {

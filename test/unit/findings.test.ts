@@ -5,7 +5,7 @@ import type { Finding, ProxyState, SwitchoverReport } from '../../src/domain/swi
 import type { PartHealth } from '../../src/domain/node-api.js';
 import type { SwitchoverOptions } from '../../src/switchover/context.js';
 import type { Facts } from '../../src/checks/observe.js';
-import { switchoverFindings, refusing } from '../../src/checks/findings/all.js';
+import { switchoverFindings, blockingFindings } from '../../src/checks/findings/all.js';
 import { describeWeighed } from '../../src/checks/findings/finding.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 import { reportOf } from '../fakes/history.js';
@@ -449,7 +449,7 @@ for (const [family, cases] of Object.entries(families)) {
 describe('findings', () => {
   it('nothing prevents a switchover of a healthy cluster', async () => {
     const { facts, options } = await healthyFacts();
-    assert.deepEqual(refusing(switchoverFindings(facts, options, 'test'), { force: false }), []);
+    assert.deepEqual(blockingFindings(switchoverFindings(facts, options, 'test'), { force: false }), []);
   });
 
   it('a switchover ignores its own lock and its own request to move the primary', async () => {
@@ -461,7 +461,7 @@ describe('findings', () => {
         value: { holder: { id: 'test', host: 'x', pid: 1, since: '' }, revision: 1n, key: '/master/1' },
       },
     });
-    assert.deepEqual(refusing(switchoverFindings(own, options, 'test'), { force: false }), []);
+    assert.deepEqual(blockingFindings(switchoverFindings(own, options, 'test'), { force: false }), []);
   });
 
   it('if --to is given but no member is a safe target, the finding says what to do next', async () => {
@@ -522,7 +522,7 @@ describe('findings', () => {
     const busy = transaction({ age: 900, state: 'idle in transaction' })(
       sender('pg02', { lag: 1_000 })(facts),
     );
-    assert.deepEqual(refusing(switchoverFindings(busy, options, 'test'), { force: false }), []);
+    assert.deepEqual(blockingFindings(switchoverFindings(busy, options, 'test'), { force: false }), []);
   });
 
   it('line breaks in a quoted SQL statement cannot fake another finding in the output', async () => {
@@ -571,7 +571,8 @@ describe('findings', () => {
     const { facts, options } = await healthyFacts();
     const both = transaction({ age: 61_000 })(sender('pg03', { stale: 'no reply' })(facts));
     const found = switchoverFindings(both, options, 'test');
-    const kinds = (force: boolean): readonly string[] => refusing(found, { force }).map(({ kind }) => kind);
+    const kinds = (force: boolean): readonly string[] =>
+      blockingFindings(found, { force }).map(({ kind }) => kind);
     assert.deepEqual(kinds(false), ['stale-walsender', 'blocker']);
     assert.deepEqual(kinds(true), ['stale-walsender']);
   });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { HistoryFeed, HistoryNews } from '../../src/domain/stores.js';
+import type { HistoryFeed, HistoryUpdate } from '../../src/domain/stores.js';
 import { switchoverOutcomes, type SwitchoverReport } from '../../src/domain/switchover.js';
 import { exitStatus } from '../../src/switchover/outcome.js';
 import { HistoryWatch } from '../../src/node/history-watch.js';
@@ -16,7 +16,7 @@ class FakeFeed implements HistoryFeed {
   failure: Error | undefined;
   reads = 0;
 
-  since(after: bigint | undefined): Promise<HistoryNews> {
+  since(after: bigint | undefined): Promise<HistoryUpdate> {
     this.reads += 1;
     if (this.failure !== undefined) return Promise.reject(this.failure);
     const revision = BigInt(this.reports.length);

@@ -5,18 +5,18 @@ import type { ClusterView, Topology } from '../../src/domain/cluster.js';
 import type { HealthAnswer } from '../../src/domain/health.js';
 import type { RouteReading } from '../../src/domain/stores.js';
 import { monotonic } from '../../src/util/clock.js';
-import type { BouncerNews } from '../../src/node/bouncer-watch.js';
+import type { BouncerReading } from '../../src/node/bouncer-watch.js';
 import { NodeAnswers } from '../../src/node/node-answers.js';
-import type { ReplicaNews, RoleNews } from '../../src/node/postgres-monitor.js';
+import type { ReplicaReading, RoleReading } from '../../src/node/postgres-monitor.js';
 import { healthyTopology, member, viewOf } from '../fakes/manager.js';
 
 const MEGABYTE = 1_048_576;
 
 /** What pg01 knows in a healthy cluster. The route, which is the published address of the primary, points to pg01. */
 class Knowledge {
-  news: RoleNews = { kind: 'answered', inRecovery: false, at: monotonic() };
-  replicaNews: ReplicaNews = { kind: 'unknown', why: 'PostgreSQL was not a standby at the last check' };
-  bouncerNews: BouncerNews = { kind: 'asked', problems: [] };
+  reading: RoleReading = { kind: 'answered', inRecovery: false, at: monotonic() };
+  replicaNews: ReplicaReading = { kind: 'unknown', why: 'PostgreSQL was not a standby at the last check' };
+  bouncerNews: BouncerReading = { kind: 'asked', problems: [] };
   published: RouteReading | undefined = leadsTo('10.77.0.11');
   localName: string | undefined = 'pg01';
   look: Topology | undefined = healthyTopology();
@@ -27,8 +27,8 @@ class Knowledge {
     const lookUpTo = (age: number): ClusterView | undefined =>
       this.look && this.lookAge <= age ? viewOf(this.look) : undefined;
     return new NodeAnswers({
-      postgres: { role: this.news, replication: this.replicaNews },
-      bouncers: { news: this.bouncerNews },
+      postgres: { role: this.reading, replication: this.replicaNews },
+      bouncers: { reading: this.bouncerNews },
       publisher: {
         ...{ published: this.published, localName: this.localName, isConfirmed: this.isConfirmed },
       },
@@ -39,7 +39,7 @@ class Knowledge {
   /** Makes this node a standby with the given name and lag. */
   become(name: string, lag: number | undefined = 0): void {
     this.localName = name;
-    this.news = { kind: 'answered', inRecovery: true, at: monotonic() };
+    this.reading = { kind: 'answered', inRecovery: true, at: monotonic() };
     this.replicaNews = { kind: 'known', replication: { receiving: true, lag }, at: monotonic() };
   }
 }
@@ -106,7 +106,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().primary(), /cluster manager did not answer in the last 2s/);
     known.lookAge = 1_900;
     isYes(known.answers().primary(), /primary at/);
-    known.news = { kind: 'answered', inRecovery: false, at: monotonic() - 2_100 };
+    known.reading = { kind: 'answered', inRecovery: false, at: monotonic() - 2_100 };
     isNo(known.answers().primary(), /PostgreSQL last answered [\d.]+s ago/);
     known.become('pg02');
     known.replicaNews = { kind: 'known', replication: { receiving: true, lag: 0 }, at: monotonic() - 3_000 };
@@ -114,9 +114,9 @@ describe('the health checks for a load balancer', () => {
   });
 
   it('the checks fail if PostgreSQL does not answer, or if no route is known', () => {
-    known.news = { kind: 'never-asked' };
+    known.reading = { kind: 'never-asked' };
     isNo(known.answers().primary(), /was not asked yet/);
-    known.news = { kind: 'silent', why: 'nothing listens there' };
+    known.reading = { kind: 'silent', why: 'nothing listens there' };
     isNo(known.answers().primary(), /does not answer: nothing listens there/);
     isNo(known.answers().replica(MEGABYTE), /does not answer: nothing listens there/);
     known = new Knowledge();

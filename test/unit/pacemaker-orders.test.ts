@@ -45,7 +45,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
         await untilAborted(signal);
         server.close();
       },
-      whyUnfit: () => undefined,
+      parameterConflicts: () => undefined,
       createRecord: () => Promise.resolve(undefined),
     });
     const stop = async (_: string, signal: AbortSignal): Promise<void> => {

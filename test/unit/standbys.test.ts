@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { slotOf } from '../../src/domain/entitlement.js';
-import type { ReplicationLook, Walsender } from '../../src/domain/replication.js';
+import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication.js';
 import { Standbys } from '../../src/postgres/sync/standbys.js';
 
 const sender = (name: string, parts: Partial<Walsender> = {}): Walsender => ({
@@ -12,7 +12,7 @@ const sender = (name: string, parts: Partial<Walsender> = {}): Walsender => ({
   ...parts,
 });
 
-const look = (...walsenders: readonly Walsender[]): ReplicationLook => ({
+const look = (...walsenders: readonly Walsender[]): ReplicationSnapshot => ({
   ...{ names: '', flushed: 0x1000_0000n, statusInterval: 1_000, walsenders },
 });
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Topology } from '../../src/domain/cluster.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/inspection.js';
-import type { Wanted } from '../../src/node/decision.js';
+import type { WantedRoute } from '../../src/node/decision.js';
 import { TopologyPublisher } from '../../src/node/topology-publisher.js';
 import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, member } from '../fakes/manager.js';
@@ -13,8 +13,8 @@ import { FakeTopologies, topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
 
 const identifier = topologyOf().systemIdentifier;
-const primary = (name: string, early = false): Wanted => ({ kind: 'primary', name, early });
-const none: Wanted = { kind: 'keep', why: 'nobody is promoted' };
+const primary = (name: string, early = false): WantedRoute => ({ kind: 'primary', name, early });
+const none: WantedRoute = { kind: 'keep', why: 'nobody is promoted' };
 const never = new AbortController().signal;
 
 const sender = (lag: number): WalSender => ({
@@ -78,7 +78,7 @@ describe('the publisher of the topology', () => {
     await running;
   });
 
-  const see = (wanted: Wanted, topology: Topology = healthyTopology()): void =>
+  const see = (wanted: WantedRoute, topology: Topology = healthyTopology()): void =>
     publisher.observe({ topology, wanted });
 
   it('on the primary, publishes the topology and rewrites it only when it changes', async () => {

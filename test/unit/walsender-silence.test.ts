@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { ReplicationLook, Walsender } from '../../src/domain/replication.js';
+import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication.js';
 import { WalsenderSilence } from '../../src/postgres/sync/walsender-silence.js';
 
 const walsender: Walsender = {
@@ -16,13 +16,17 @@ const walsender: Walsender = {
   ...{ sent: 200n, flushed: 100n, reply: 'a' },
 };
 
-const look = (parts: Partial<Walsender> = {}, statusInterval = 1_000, flushed = 200n): ReplicationLook => ({
+const look = (
+  parts: Partial<Walsender> = {},
+  statusInterval = 1_000,
+  flushed = 200n,
+): ReplicationSnapshot => ({
   ...{ names: '', flushed, statusInterval },
   walsenders: [{ ...walsender, ...parts }],
 });
 
 /** Polls the walsender every 100 ms of simulated time. Returns the time at which it is first reported as silent. */
-function silentAfter(lookAt: (ms: number) => ReplicationLook, until = 10_000): number | undefined {
+function silentAfter(lookAt: (ms: number) => ReplicationSnapshot, until = 10_000): number | undefined {
   const silence = new WalsenderSilence();
   for (let ms = 0; ms <= until; ms += 100) if (silence.update(lookAt(ms), 5_000 + ms).size > 0) return ms;
   return undefined;
@@ -61,7 +65,7 @@ describe('a silent walsender', () => {
   });
 
   it('is reported only after new WAL has gone unacknowledged for 1.5 s, even if the last reply was long ago', () => {
-    const after = (ms: number): ReplicationLook => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
+    const after = (ms: number): ReplicationSnapshot => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);
   });
 

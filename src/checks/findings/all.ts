@@ -77,7 +77,7 @@ export function leftovers(facts: Facts, isLeftover: (run: string) => boolean): r
 }
 
 /** Returns the findings that block a switchover, taking --force into account. */
-export function refusing(
+export function blockingFindings(
   findings: readonly Finding[],
   { force }: Pick<CheckOptions, 'force'>,
 ): readonly Finding[] {

@@ -30,7 +30,7 @@ export function bytes(count: number | undefined): string {
 }
 
 /** Formats a duration, such as `80 ms` or `2.7 s`. */
-export function span(ms: Milliseconds): string {
+export function formatSpan(ms: Milliseconds): string {
   return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`;
 }
 

@@ -2,7 +2,7 @@ import type { HistoryListing } from '../../domain/stores.js';
 import type { Finding, ProxyState, SwitchoverReport } from '../../domain/switchover.js';
 import { isWell, type ClusterStatus } from '../../checks/status.js';
 import { describePause } from '../../switchover/report.js';
-import { age, bytes, columns, plain, span } from './format.js';
+import { age, bytes, columns, plain, formatSpan } from './format.js';
 
 /** The text output of `pgcm status`. */
 export function statusText(status: ClusterStatus): string {
@@ -118,7 +118,7 @@ function lastFailoversText(reports: readonly SwitchoverReport[] | undefined): re
       report.startedAt.slice(0, 19).replace('T', ' '),
       `${report.outcome} (${report.status})`,
       `${report.from?.name ?? '?'} -> ${report.to?.name ?? '?'}`,
-      report.pause === 0 ? 'not paused' : `paused for ${span(report.pause)}`,
+      report.pause === 0 ? 'not paused' : `paused for ${formatSpan(report.pause)}`,
     ]),
   );
   return ['Last failovers', ...lines.map((line) => `  ${line}`)];
@@ -139,8 +139,10 @@ function reportLines(report: SwitchoverReport): readonly string[] {
   return [
     `${report.startedAt}  ${report.outcome} (exit status ${report.status})  ${move}`,
     `  ${report.message}`,
-    `  took ${span(report.elapsed)}; ${describePause(report, span)}`,
-    ...(steps.length === 0 ? [] : [`  ${steps.map(({ name, ms }) => `${name} ${span(ms)}`).join(', ')}`]),
+    `  took ${formatSpan(report.elapsed)}; ${describePause(report, formatSpan)}`,
+    ...(steps.length === 0
+      ? []
+      : [`  ${steps.map(({ name, ms }) => `${name} ${formatSpan(ms)}`).join(', ')}`]),
     ...steps.filter(({ error }) => error !== '').map(({ name, error }) => `  failed: ${name}: ${error}`),
     ...report.findings.map((finding) => findingLine(finding, report.forced)),
     `  switchover ${report.id}, on ${report.host}, pid ${report.pid}`,

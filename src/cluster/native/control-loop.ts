@@ -16,7 +16,7 @@ import type { Director } from './director.js';
 import { leaveRecord } from './leave-record.js';
 import type { LocalView, Observer } from './observer.js';
 import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
-import { CLIENTS_FIRST, type SharedState } from './shared.js';
+import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
 import { SlotKeeper } from './slot-keeper.js';
 
 export interface ControlLoopOptions {
@@ -149,7 +149,7 @@ export class ControlLoop implements Service {
 
   /**
    * Whether to postpone this action. While clients wait for a new primary, all actions except `promote` are postponed,
-   * so that they do not slow down the promotion. The delay is at most CLIENTS_FIRST.
+   * so that they do not slow down the promotion. The delay is at most MAX_REPAIR_DELAY.
    */
   #shouldPostpone(action: Action): boolean {
     const { shared, member } = this.#options;
@@ -168,7 +168,7 @@ export class ControlLoop implements Service {
     return (
       action !== 'promote' &&
       this.#postponed !== undefined &&
-      monotonic() - this.#postponed.since < CLIENTS_FIRST
+      monotonic() - this.#postponed.since < MAX_REPAIR_DELAY
     );
   }
 

@@ -13,7 +13,7 @@ export interface EtcdLeaderOptions {
   /** Chooses the etcd member that receives pgcm's requests. Avoids the etcd member on the PostgreSQL primary's host. */
   readonly chooseEtcdMember: (primary: Address | undefined, signal: AbortSignal) => Promise<void>;
   /** If this host is the etcd leader, transfers leadership to another host. @returns the name of the new leader */
-  readonly leadElsewhere: (signal: AbortSignal) => Promise<string | undefined>;
+  readonly moveLeader: (signal: AbortSignal) => Promise<string | undefined>;
   readonly log: Log;
 }
 
@@ -33,12 +33,12 @@ export class EtcdLeader implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { member, primary: currentPrimary, chooseEtcdMember, leadElsewhere, log } = this.#options;
+    const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
       const primary = currentPrimary();
       await chooseEtcdMember(primary?.address, signal);
       if (primary?.name !== member) continue;
-      const leader = await leadElsewhere(signal).catch(() => undefined);
+      const leader = await moveLeader(signal).catch(() => undefined);
       if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
     }
   }

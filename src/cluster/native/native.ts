@@ -44,7 +44,7 @@ export interface NativeOptions {
   readonly memory: SharedStateOptions['memory'];
   readonly heardAt: SharedStateOptions['heardAt'];
   readonly chooseEtcdMember: EtcdLeaderOptions['chooseEtcdMember'];
-  readonly leadElsewhere: EtcdLeaderOptions['leadElsewhere'];
+  readonly moveLeader: EtcdLeaderOptions['moveLeader'];
   /** Returns the URLs of unresponsive etcd members. This call works even if etcd has no quorum. */
   readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
   readonly ask: PeersOptions['ask'];
@@ -164,7 +164,7 @@ export class Native implements ClusterManager {
       diskHangs: () => disk.hangs,
     });
     const etcdLeader = new EtcdLeader({
-      ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, leadElsewhere: options.leadElsewhere },
+      ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, moveLeader: options.moveLeader },
       primary: () => {
         const name = shared.trusted?.primary;
         return name === undefined ? undefined : { name, address: shared.member(name)?.address };

@@ -6,7 +6,7 @@ import type {
   MoveRequest,
 } from '../../domain/coordination.js';
 import {
-  CLAIM_VALID,
+  CLAIM_LIFETIME,
   whyOlder,
   type Claim,
   type Entitlement,
@@ -35,7 +35,7 @@ const MAX_ETCD_SILENCE: Milliseconds = 5_000;
  * While one member is being promoted, clients wait. So the other members postpone restarts and repairs, but for at most
  * this long.
  */
-export const CLIENTS_FIRST: Milliseconds = 2_000;
+export const MAX_REPAIR_DELAY: Milliseconds = 2_000;
 
 export interface SharedStateOptions {
   readonly member: string;
@@ -127,7 +127,7 @@ export class SharedState {
   get isClaimed(): boolean {
     const claim = this.#claim;
     const failed = [...this.#failedClaims.values()].reduce((sum, count) => sum + count, 0);
-    const valid = Math.min(CLAIM_VALID_AT_MOST, CLAIM_VALID * 2 ** failed);
+    const valid = Math.min(CLAIM_VALID_AT_MOST, CLAIM_LIFETIME * 2 ** failed);
     return claim !== undefined && monotonic() - claim.since < valid;
   }
 
@@ -173,7 +173,7 @@ export class SharedState {
    */
   get clientsWaitForAnother(): boolean {
     const move = this.#coordination?.moves.find(({ to }) => to !== this.#options.member);
-    return move !== undefined && monotonic() - this.#moveSince < CLIENTS_FIRST;
+    return move !== undefined && monotonic() - this.#moveSince < MAX_REPAIR_DELAY;
   }
 
   async run(signal: AbortSignal): Promise<void> {

@@ -2,7 +2,7 @@ import type { ClusterView, Member, PrimaryFinding, Role, SyncState } from '../..
 import type { Coordination, ListedMember, MemberReport } from '../../domain/coordination.js';
 import type { Entitlement } from '../../domain/entitlement.js';
 
-export interface Known {
+export interface NativeState {
   /** The record in etcd that names the primary and the promotable members. Undefined if it is missing or untrusted. */
   readonly record: Entitlement | undefined;
   /** Why the record in etcd cannot be trusted. Undefined if the record is fine or does not exist. */
@@ -13,7 +13,7 @@ export interface Known {
 }
 
 /** Builds the cluster topology from the entitlement record and the status that each member reports in etcd. */
-export function viewOf(known: Known): ClusterView {
+export function viewOf(known: NativeState): ClusterView {
   const { record, coordination, hasQuorum } = known;
   const { members, reports } = coordination;
   return {
@@ -34,7 +34,7 @@ export function viewOf(known: Known): ClusterView {
   };
 }
 
-function findPrimary({ record, whyNone, coordination }: Known): PrimaryFinding {
+function findPrimary({ record, whyNone, coordination }: NativeState): PrimaryFinding {
   if (record === undefined) {
     return { kind: 'none', why: whyNone ?? 'there is no cluster yet. To create a cluster, run: pgcm create' };
   }

@@ -38,7 +38,7 @@ export interface OrdersOptions {
   /** Accepts connections from the resource agent until the signal is aborted. */
   readonly listen: (onConnection: (socket: Socket) => void, signal: AbortSignal) => Promise<void>;
   /** Describes a conflict between the resource parameters and pgcm's configuration, if there is one. */
-  readonly whyUnfit: (parameters: Order['parameters']) => string | undefined;
+  readonly parameterConflicts: (parameters: Order['parameters']) => string | undefined;
   /** Creates the entitlement record of a new cluster. See `createFirstRecord`. */
   readonly createRecord: (instances: number, signal: AbortSignal) => Promise<string | undefined>;
   readonly log: Log;
@@ -186,7 +186,7 @@ export class Orders implements Director {
 
   /** Carries out an order. Never throws. */
   async take(order: Order, signal: AbortSignal): Promise<Answer> {
-    const { member, scores, whyUnfit } = this.#options;
+    const { member, scores, parameterConflicts } = this.#options;
     const { action, node, parameters } = order;
     if (action !== 'validate-all') {
       scores.resource = order.resource;
@@ -201,7 +201,7 @@ export class Orders implements Director {
         throw new PgcmError('usage', text);
       }
       if (action === 'start' || action === 'validate-all') {
-        const why = whyUnfit(parameters);
+        const why = parameterConflicts(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
       // When Pacemaker restarts, it loses the promotion scores. Its first monitor action is then a "probe". So after a

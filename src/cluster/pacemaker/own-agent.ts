@@ -6,7 +6,7 @@ import { untilAborted } from '../../util/deadline.js';
 import { Native, type NativeOptions } from '../native/native.js';
 import { createFirstRecord } from './first-record.js';
 import { Orders } from './orders.js';
-import { whyUnfit, type Settings } from './parameters.js';
+import { parameterConflicts, type Settings } from './parameters.js';
 import { Scores } from './scores.js';
 
 export interface OwnAgentConfig extends Settings {
@@ -47,7 +47,7 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
       await untilAborted(signal);
       listening.close();
     },
-    whyUnfit: (parameters) => whyUnfit(config, parameters),
+    parameterConflicts: (parameters) => parameterConflicts(config, parameters),
     createRecord: (instances, signal) =>
       createFirstRecord({ member, members: [...addresses.keys()], instances, ask, store }, signal),
   });

@@ -46,7 +46,7 @@ const options: Readonly<Record<string, keyof Settings>> = {
  * Describes conflicts between the resource parameters and this host's pgcm options. Returns undefined if there are
  * none.
  */
-export function whyUnfit(
+export function parameterConflicts(
   settings: Settings,
   parameters: Readonly<Record<string, string>>,
 ): string | undefined {

@@ -10,7 +10,7 @@ import { SharedQuestions } from '../../util/shared-questions.js';
 import { Addresses } from '../addresses.js';
 import { parseCluster, parseMemberStatus, parseSettings, type Cluster, type Settings } from './answers.js';
 import type { Rest } from './rest.js';
-import { isPrimary, statusOf, topologyOf, whyLeaderIsSilent, type News } from './view.js';
+import { isPrimary, statusOf, topologyOf, whyLeaderIsSilent, type MemberAnswer } from './view.js';
 
 /** pgcm asks Patroni's leader first. If it has not answered within this time, pgcm also asks the other members. */
 const HEAD_START: Milliseconds = 500;
@@ -45,7 +45,7 @@ export class Members {
    * API and for managing PostgreSQL. Concurrent requests could delay that management.
    */
   readonly #questions = new SharedQuestions();
-  readonly #answers = new Map<string, News>();
+  readonly #answers = new Map<string, MemberAnswer>();
   readonly #hosts = new Addresses(resolve);
   #known: { readonly cluster: Cluster; readonly settings: Settings } | undefined;
   #addresses: ClusterView['addresses'] = new Map();
@@ -78,11 +78,11 @@ export class Members {
     return this.names.find((name) => isPrimary(this.#answers.get(name)));
   }
 
-  get news(): ReadonlyMap<string, News> {
+  get news(): ReadonlyMap<string, MemberAnswer> {
     return this.#answers;
   }
 
-  newsOf(member: string): News | undefined {
+  newsOf(member: string): MemberAnswer | undefined {
     return this.#answers.get(member);
   }
 
@@ -112,7 +112,7 @@ export class Members {
    * Asks a member whether it is the primary. If the previous request to this member has just timed out, returns that
    * timeout without asking again. Otherwise a hanging member would delay every check. Never throws.
    */
-  async ask(member: string, signal: AbortSignal): Promise<News> {
+  async ask(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     const last = this.#answers.get(member);
     const isHanging = last?.kind === 'silent' && hasCode(last.error, 'timed-out');
     return isHanging && monotonic() - last.began < 3 * this.#rest.timeout
@@ -121,7 +121,7 @@ export class Members {
   }
 
   /** Like `ask`, but sends a request even if the previous one has just timed out. */
-  async askAnew(member: string, signal: AbortSignal): Promise<News> {
+  async askAnew(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     try {
       // `signal` may live as long as the daemon. SharedQuestions adds an abort listener to the signal that it gets, and
       // never removes the listener. To avoid a memory leak, pass a short-lived signal instead.
@@ -133,11 +133,11 @@ export class Members {
     }
   }
 
-  async #ask(member: string, signal: AbortSignal): Promise<News> {
+  async #ask(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     const began = monotonic();
     const news = await this.#statusOf(member, signal).then(
-      (answer): News => ({ kind: 'answered', began, ...answer }),
-      (error: unknown): News => ({ kind: 'silent', began, error }),
+      (answer): MemberAnswer => ({ kind: 'answered', began, ...answer }),
+      (error: unknown): MemberAnswer => ({ kind: 'silent', began, error }),
     );
     if (signal.aborted || !this.names.includes(member)) return news;
     this.#answers.set(member, news);
@@ -166,7 +166,7 @@ export class Members {
   async #statusOf(
     member: string,
     signal: AbortSignal,
-  ): Promise<Pick<News & { kind: 'answered' }, 'leads' | 'status'>> {
+  ): Promise<Pick<MemberAnswer & { kind: 'answered' }, 'leads' | 'status'>> {
     const url = this.urlOf(member);
     // Use /primary, because /patroni can hang if Patroni's connection to PostgreSQL is broken.
     const { status, body } = await this.#rest.get(`${url}/primary`, signal);

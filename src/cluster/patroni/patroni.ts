@@ -22,7 +22,7 @@ import { Members } from './members.js';
 import { obstaclesOf } from './obstacles.js';
 import { Rest } from './rest.js';
 import { Switchovers } from './switchovers.js';
-import { isPrimary, lagOf, statusOf, topologyOf, type News } from './view.js';
+import { isPrimary, lagOf, statusOf, topologyOf, type MemberAnswer } from './view.js';
 
 /** The options that tell pgcm how to talk to Patroni. */
 export interface PatroniConfig {
@@ -234,7 +234,7 @@ export class Patroni implements ClusterManager {
 type Sender = NonNullable<MemberStatus['replication']>[number];
 
 /** Returns the member's status. Throws if Patroni did not answer, or if PostgreSQL is not running there. */
-function requireRunning(member: string, news: News): MemberStatus {
+function requireRunning(member: string, news: MemberAnswer): MemberStatus {
   if (news.kind === 'silent') throw news.error;
   const { status } = news;
   if (status.xlog !== undefined) return status;

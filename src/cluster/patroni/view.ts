@@ -7,7 +7,7 @@ import type { Cluster, MemberStatus, Settings } from './answers.js';
  * The latest answer from a member's Patroni REST API, or the reason why there was none. `began` is the start time of
  * the request, on the monotonic clock.
  */
-export type News = { readonly began: Milliseconds } & (
+export type MemberAnswer = { readonly began: Milliseconds } & (
   | {
       readonly kind: 'answered';
       /** Whether the member holds the leader lock. If the member cannot renew the lock, the lock expires. */
@@ -18,10 +18,10 @@ export type News = { readonly began: Milliseconds } & (
 );
 
 /** Everything that Patroni has said about the cluster. */
-export interface Known {
+export interface PatroniState {
   readonly cluster: Cluster;
   readonly settings: Settings;
-  readonly news: ReadonlyMap<string, News>;
+  readonly news: ReadonlyMap<string, MemberAnswer>;
 }
 
 /** The default of Patroni's setting ttl. */
@@ -34,7 +34,7 @@ export function isSynchronous({ synchronous_mode: mode }: Settings): boolean {
   return mode !== undefined && mode !== false && !/^(false|off|no|0)$/i.test(String(mode));
 }
 
-export function topologyOf({ cluster, settings, news }: Known): Topology {
+export function topologyOf({ cluster, settings, news }: PatroniState): Topology {
   const primary = findPrimary(cluster, news);
   const status = primary.kind === 'one' ? statusOf(news.get(primary.name)) : undefined;
   const { database_system_identifier: systemIdentifier, timeline } = status ?? {};
@@ -53,17 +53,17 @@ export function topologyOf({ cluster, settings, news }: Known): Topology {
  * Whether the member accepts writes. pgcm can rely on Patroni's status here. Patroni sets the state to `stopping`
  * before PostgreSQL stops. During a promotion, Patroni reports the role `replica` until the promotion is complete.
  */
-export function isPrimary(news: News | undefined): boolean {
+export function isPrimary(news: MemberAnswer | undefined): boolean {
   if (news?.kind !== 'answered' || !news.leads) return false;
   const { role, state } = news.status;
   return (role === 'primary' || role === 'master') && state === 'running';
 }
 
-export function statusOf(news: News | undefined): MemberStatus | undefined {
+export function statusOf(news: MemberAnswer | undefined): MemberStatus | undefined {
   return news?.kind === 'answered' ? news.status : undefined;
 }
 
-function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): PrimaryFinding {
+function findPrimary({ members }: Cluster, news: ReadonlyMap<string, MemberAnswer>): PrimaryFinding {
   const timelineOf = (name: string): number => statusOf(news.get(name))?.timeline ?? 0;
   const claims = members.map(({ name }) => name).filter((name) => isPrimary(news.get(name)));
   // When an old primary resumes after a freeze, it may briefly report that it is still the primary. So pgcm ignores a
@@ -90,7 +90,7 @@ function findPrimary({ members }: Cluster, news: ReadonlyMap<string, News>): Pri
  */
 export function whyLeaderIsSilent(
   { members }: Pick<Cluster, 'members'>,
-  news: ReadonlyMap<string, News>,
+  news: ReadonlyMap<string, MemberAnswer>,
 ): string | undefined {
   const leader = members.find(({ role }) => role === 'leader');
   const ofLeader = leader && news.get(leader.name);
@@ -99,7 +99,7 @@ export function whyLeaderIsSilent(
   return `${leader.name} is the leader of Patroni, but does not answer: ${describeError(ofLeader.error)}`;
 }
 
-function describeNews(name: string, news: News | undefined): string {
+function describeNews(name: string, news: MemberAnswer | undefined): string {
   const status = statusOf(news);
   return status === undefined ? `${name} does not answer` : `${name} is ${status.role}/${status.state}`;
 }
@@ -108,7 +108,7 @@ function memberOf(
   { name, role: listedRole, tags }: Cluster['members'][number],
   primary: PrimaryFinding,
   ofPrimary: MemberStatus | undefined,
-  news: News | undefined,
+  news: MemberAnswer | undefined,
 ): Member {
   const status = statusOf(news);
   const isThePrimary = primary.kind === 'one' && primary.name === name;

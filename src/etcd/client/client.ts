@@ -8,7 +8,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
-import { answers, leadElsewhere, requireLeader } from './leader.js';
+import { answers, moveLeader, requireLeader } from './leader.js';
 import { Member, type Limits } from './member.js';
 import { hostOf, Members } from './members.js';
 import { ReadTogether } from './read-together.js';
@@ -264,12 +264,12 @@ export class Etcd {
    * If the etcd member on this host is the leader, transfers the leadership to another member.
    * @returns the name of the new leader, or undefined if the leadership was not transferred
    */
-  async leadElsewhere(signal: AbortSignal): Promise<string | undefined> {
+  async moveLeader(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
     // Do not use `repeatable` here, because it treats any successful answer as proof that etcd works. A member answers
     // this call even without quorum.
-    return leadElsewhere(current, { signal, timeout: this.timeout });
+    return moveLeader(current, { signal, timeout: this.timeout });
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */

@@ -25,7 +25,7 @@ export async function requireLeader(member: Member, limits: Limits): Promise<voi
  * If `member` is the etcd leader, transfers leadership to another member.
  * @returns the name of the new leader, or undefined if `member` was not the leader or no other member can take over
  */
-export async function leadElsewhere(member: Member, limits: Limits): Promise<string | undefined> {
+export async function moveLeader(member: Member, limits: Limits): Promise<string | undefined> {
   const caller = member.within(limits);
   const maintenance = new MaintenanceClient(caller);
   const { header, leader } = await maintenance.status();

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import type { Revision } from '../../domain/route.js';
-import type { HistoryFeed, HistoryListing, HistoryNews, HistoryStore } from '../../domain/stores.js';
+import type { HistoryFeed, HistoryListing, HistoryUpdate, HistoryStore } from '../../domain/stores.js';
 import type { SwitchoverReport } from '../../domain/switchover.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
@@ -120,7 +120,7 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
    * Returns the reports added since the etcd revision `after`. A report is several kilobytes long, and usually there is
    * no new one. So this method lists the keys without their values, and then fetches only the new reports.
    */
-  async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryNews> {
+  async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryUpdate> {
     const { kvs, revision } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const newest = newestFirst(kvs);
     // Return only the newest report if `after` is undefined, or if etcd's revision has gone backwards (after a restore

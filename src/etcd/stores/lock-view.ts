@@ -14,17 +14,17 @@ const LEASE_POLL_INTERVAL: Milliseconds = 250;
 /** The tolerance for comparing expiry times, because etcd rounds the remaining TTL of a lease to whole seconds. */
 const TTL_TOLERANCE: Milliseconds = 1_100;
 
-export type LeaseLookCalls = Pick<Etcd, 'name' | 'get' | 'getPrefix' | 'leaseTimeToLive' | 'repeatableTxn'>;
+export type LockViewCalls = Pick<Etcd, 'name' | 'get' | 'getPrefix' | 'leaseTimeToLive' | 'repeatableTxn'>;
 
 /**
  * The failover lock prevents concurrent switchovers. This class shows who holds the lock, and can remove the lock if
  * its holder has died.
  */
 export class EtcdLockView implements LockView {
-  readonly #etcd: LeaseLookCalls;
+  readonly #etcd: LockViewCalls;
   readonly #masterKey: string;
 
-  constructor(etcd: LeaseLookCalls, masterKey: string) {
+  constructor(etcd: LockViewCalls, masterKey: string) {
     this.#etcd = etcd;
     this.#masterKey = masterKey;
   }

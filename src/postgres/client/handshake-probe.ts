@@ -1,7 +1,7 @@
 import { connect, type Socket } from 'node:net';
 import type { Address } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { LifeProbe, ProbeFinding } from '../../domain/route-probe.js';
+import type { PrimaryProbe, ProbeFinding } from '../../domain/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { findingOf, findingOfError } from './probe-finding.js';
@@ -27,7 +27,7 @@ const PROTOCOL_3 = 3 << 16;
  * If the server asks for a password, it accepts clients. See "Message Flow" and "Message Formats" in PostgreSQL's
  * manual.
  */
-export class HandshakeProbe implements LifeProbe {
+export class HandshakeProbe implements PrimaryProbe {
   readonly #options: HandshakeProbeOptions;
 
   constructor(options: HandshakeProbeOptions) {

@@ -1,6 +1,6 @@
 import type { Address } from '../../domain/address.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import type { LifeProbe, ProbeFinding, RouteProbe } from '../../domain/route-probe.js';
+import type { PrimaryProbe, ProbeFinding, RouteProbe } from '../../domain/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { newClient, type Login, type NewClient } from './login.js';
@@ -31,7 +31,7 @@ const TIMEOUT: Milliseconds = 1_000;
 const URGENT_SHARE = 0.3;
 
 /** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
-export class PostgresRouteProbe implements RouteProbe, LifeProbe {
+export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   readonly #options: PostgresRouteProbeOptions;
   #kept: ProbeSession | undefined;
   /** Whether the next probe is urgent (see URGENT_SHARE). */

@@ -23,7 +23,7 @@ export interface DataProcess {
  * pgcm sets this environment variable when it starts PostgreSQL, pg_rewind or a similar program. The value is the data
  * directory that the program changes.
  */
-export const USED_DATA = 'PGCM_USED_DATA';
+export const DATA_DIRECTORY_VARIABLE = 'PGCM_USED_DATA';
 
 /** The programs that write to a data directory. */
 const PROGRAMS = new Set(['postgres', 'pg_rewind', 'pg_basebackup', 'initdb']);
@@ -129,7 +129,7 @@ function hasCwd(pid: number, folder: string): boolean {
 
 function isMarked(pid: number, dataDirectory: string): boolean {
   const environment = attempt(() => readFileSync(`/proc/${pid}/environ`, 'utf8'));
-  return environment?.split('\0').includes(`${USED_DATA}=${dataDirectory}`) ?? false;
+  return environment?.split('\0').includes(`${DATA_DIRECTORY_VARIABLE}=${dataDirectory}`) ?? false;
 }
 
 /** Returns undefined if `read` fails. This is normal: the process may have exited, or may belong to another user. */

@@ -4,7 +4,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { exec, type ExecResult } from '../../util/exec.js';
 import type { ServerOptions } from './options.js';
-import { KILL_LIMIT, killProcesses, USED_DATA } from './processes.js';
+import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
 
 /** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
 const INSTALL_LOCATIONS = [
@@ -75,7 +75,7 @@ export async function runOnData(
 ): Promise<ExecResult> {
   const program = await programOf(options, name);
   // Without LC_ALL=C, PostgreSQL would translate its messages, and `reasonIn` would not find the error line.
-  const environment = ['LC_ALL=C', `${USED_DATA}=${options.dataDirectory}`];
+  const environment = ['LC_ALL=C', `${DATA_DIRECTORY_VARIABLE}=${options.dataDirectory}`];
   try {
     return await exec('env', [...environment, program, ...args], {
       ...more,

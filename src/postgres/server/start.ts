@@ -14,7 +14,14 @@ import { archiveLeftWal, startArguments } from './archive.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
 import type { ServerOptions } from './options.js';
-import { findProcess, isAlive, KILL_LIMIT, killProcesses, USED_DATA, type DataProcess } from './processes.js';
+import {
+  findProcess,
+  isAlive,
+  KILL_LIMIT,
+  killProcesses,
+  DATA_DIRECTORY_VARIABLE,
+  type DataProcess,
+} from './processes.js';
 import { programOf } from './programs.js';
 import { makeStandby, setWhileRunning } from './settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
@@ -125,7 +132,7 @@ async function launch(options: ServerOptions): Promise<number> {
         ...env,
         // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. A new
         // postmaster has not called chdir() yet, so pgcm also looks for this environment variable.
-        [USED_DATA]: options.dataDirectory,
+        [DATA_DIRECTORY_VARIABLE]: options.dataDirectory,
         // If PostgreSQL inherited NOTIFY_SOCKET, PostgreSQL would report its own shutdown to systemd. systemd would
         // conclude that pgcm's service is stopping, and kill pgcm 90 s later.
         NOTIFY_SOCKET: undefined,

@@ -1,6 +1,6 @@
 import type { Address } from '../../domain/address.js';
 import {
-  entitling,
+  withEntitled,
   whyOlder,
   type Entitlement,
   type EntitlementReading,
@@ -11,7 +11,7 @@ import { namesFor, planFor, standbysOf, type Plan } from '../../domain/entitleme
 import { PgcmError } from '../../domain/errors.js';
 import type {
   ReplicationControl,
-  ReplicationLook,
+  ReplicationSnapshot,
   ReplicationSession,
   TestRow,
   Walsender,
@@ -20,7 +20,7 @@ import type { Revision } from '../../domain/route.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
-import { goOn, isBarrierInUse, prove, settle, untilBarrierInUse } from './proof.js';
+import { releaseWaitingCommits, isBarrierInUse, prove, settle, untilBarrierInUse } from './proof.js';
 import type { ReplicationLog } from './replication-log.js';
 import type { Standbys } from './standbys.js';
 import { WalsenderSilence } from './walsender-silence.js';
@@ -94,7 +94,12 @@ export class EntitlementUpdater {
     return true;
   }
 
-  async #carryOut(read: ReadRecord, plan: Plan, look: ReplicationLook, signal: AbortSignal): Promise<void> {
+  async #carryOut(
+    read: ReadRecord,
+    plan: Plan,
+    look: ReplicationSnapshot,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { standbys, log, self } = this.#options;
     if (plan.kind !== 'grow') {
       await this.#shrink(read, plan, signal);
@@ -115,7 +120,7 @@ export class EntitlementUpdater {
     log.changed(plan, self);
   }
 
-  #plan({ record }: ReadRecord, look: ReplicationLook): Plan {
+  #plan({ record }: ReadRecord, look: ReplicationSnapshot): Plan {
     const { self, standbys, wanted, strict } = this.#options;
     const now = monotonic();
     return planFor({
@@ -169,7 +174,7 @@ export class EntitlementUpdater {
   }
 
   /** Terminates the walsenders whose standbys do not answer, so that commits stop waiting for them. */
-  async #endSilent(look: ReplicationLook, signal: AbortSignal): Promise<boolean> {
+  async #endSilent(look: ReplicationSnapshot, signal: AbortSignal): Promise<boolean> {
     let ended = false;
     for (const [walsender, silence] of this.#silence.update(look, monotonic())) {
       if (this.#options.addressOf(walsender.name) === undefined) continue;
@@ -227,7 +232,7 @@ export class EntitlementUpdater {
 
   async #setList(standbys: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
     await this.#session.setNames(namesFor(standbys, this.#options.strict), signal);
-    if (standbys.size > 0) await goOn(this.#session, standbys, signal);
+    if (standbys.size > 0) await releaseWaitingCommits(this.#session, standbys, signal);
   }
 
   /**
@@ -283,7 +288,7 @@ export class EntitlementUpdater {
     signal: AbortSignal,
   ): Promise<void> {
     const { store, onWritten } = this.#options;
-    const next = entitling(record, entitled);
+    const next = withEntitled(record, entitled);
     const outcome = await store.write(next, revision, signal);
     switch (outcome.kind) {
       case 'made':

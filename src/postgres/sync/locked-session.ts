@@ -1,6 +1,6 @@
 import type {
   PrimaryIdentity,
-  ReplicationLook,
+  ReplicationSnapshot,
   ReplicationSession,
   Walsender,
 } from '../../domain/replication.js';
@@ -18,7 +18,7 @@ import {
   type PostgresOptions,
   type Row,
 } from '../client/connection.js';
-import { readReplicationLook } from './replication-look.js';
+import { readReplicationSnapshot } from './replication-snapshot.js';
 
 /**
  * The key of an advisory lock in the `postgres` database. Only the session that holds this lock may change
@@ -129,8 +129,8 @@ export class LockedSession implements ReplicationSession {
     );
   }
 
-  look(signal: AbortSignal): Promise<ReplicationLook> {
-    return this.#ask(signal, (connection) => readReplicationLook(connection, this.#what));
+  look(signal: AbortSignal): Promise<ReplicationSnapshot> {
+    return this.#ask(signal, (connection) => readReplicationSnapshot(connection, this.#what));
   }
 
   async setNames(names: string, signal: AbortSignal): Promise<void> {

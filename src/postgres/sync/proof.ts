@@ -1,5 +1,10 @@
 import { PgcmError } from '../../domain/errors.js';
-import type { ReplicationLook, ReplicationSession, TestRow, Walsender } from '../../domain/replication.js';
+import type {
+  ReplicationSnapshot,
+  ReplicationSession,
+  TestRow,
+  Walsender,
+} from '../../domain/replication.js';
 import { followsBarrier, followsList } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
@@ -22,7 +27,7 @@ const POLL_INTERVAL: Milliseconds = 2;
 /**
  * Whether every synchronous walsender (sync_priority > 0) has loaded the barrier and serves one of `standbys`.
  */
-export function isSettled({ walsenders }: ReplicationLook, standbys: ReadonlySet<string>): boolean {
+export function isSettled({ walsenders }: ReplicationSnapshot, standbys: ReadonlySet<string>): boolean {
   return walsenders.every(({ place, name }) => place === 0 || (followsBarrier(place) && standbys.has(name)));
 }
 
@@ -37,7 +42,7 @@ export async function untilBarrierInUse(session: ReplicationSession, signal: Abo
 }
 
 /** Whether every synchronous walsender has loaded the barrier, so that no walsender can release commits. */
-export function isBarrierInUse({ walsenders }: ReplicationLook): boolean {
+export function isBarrierInUse({ walsenders }: ReplicationSnapshot): boolean {
   return walsenders.every(({ place }) => place === 0 || followsBarrier(place));
 }
 
@@ -57,13 +62,13 @@ export async function settle(
  * releases commits only when its standby replies, and an idle standby replies only every wal_receiver_status_interval.
  * So this function waits until the walsenders have loaded the list, and then writes a WAL record to force a reply.
  */
-export async function goOn(
+export async function releaseWaitingCommits(
   session: ReplicationSession,
   standbys: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<void> {
   const end = monotonic() + BLOCKED_LIMIT;
-  const follow = ({ walsenders }: ReplicationLook): boolean =>
+  const follow = ({ walsenders }: ReplicationSnapshot): boolean =>
     walsenders.every(({ name, place }) => !standbys.has(name) || followsList(place));
   while (!follow(await session.look(signal)) && monotonic() < end) await pause(POLL_INTERVAL, signal);
   await session.writeRecord(signal);
@@ -159,7 +164,7 @@ async function untilFlushed(
   signal: AbortSignal,
 ): Promise<bigint> {
   const { flushed: position } = await session.look(signal);
-  const has = (look: ReplicationLook, name: string): boolean =>
+  const has = (look: ReplicationSnapshot, name: string): boolean =>
     look.walsenders.some(
       (one) =>
         one.name === name &&

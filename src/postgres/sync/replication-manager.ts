@@ -1,7 +1,7 @@
 import type { Address } from '../../domain/address.js';
 import { describeError } from '../../domain/errors.js';
 import {
-  CLAIM_VALID,
+  CLAIM_LIFETIME,
   type EntitlementReading,
   type EntitlementStore,
   type SeenRecord,
@@ -221,14 +221,14 @@ export class ReplicationManager implements Service {
 
   /**
    * Whether another member is being promoted. That member is about to update the record with a compare-and-swap, which
-   * would fail if this manager changed the record first. The manager waits for `CLAIM_VALID` at most.
+   * would fail if this manager changed the record first. The manager waits for `CLAIM_LIFETIME` at most.
    */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
       this.#claimed = claim && { timeline: claim.timeline, since: monotonic() };
     }
     const { since } = this.#claimed ?? {};
-    return claim?.member !== this.#self && since !== undefined && monotonic() - since < CLAIM_VALID;
+    return claim?.member !== this.#self && since !== undefined && monotonic() - since < CLAIM_LIFETIME;
   }
 
   #updater(session: ReplicationSession): EntitlementUpdater {

@@ -1,6 +1,6 @@
 import type {
   ReplicationControl,
-  ReplicationLook,
+  ReplicationSnapshot,
   ReplicationSession,
   TestRow,
 } from '../../domain/replication.js';
@@ -12,7 +12,7 @@ import {
   type PostgresOptions,
 } from '../client/connection.js';
 import { LockedSession } from './locked-session.js';
-import { readReplicationLook } from './replication-look.js';
+import { readReplicationSnapshot } from './replication-snapshot.js';
 
 /** Monitors the walsenders of the local PostgreSQL server, and manages its synchronous_standby_names. */
 export class PostgresReplication implements ReplicationControl {
@@ -32,10 +32,10 @@ export class PostgresReplication implements ReplicationControl {
     return LockedSession.connect(this.#options, signal, this.#spare.take());
   }
 
-  lookAnew(signal: AbortSignal): Promise<ReplicationLook> {
+  lookAnew(signal: AbortSignal): Promise<ReplicationSnapshot> {
     const { timeout } = this.#options;
     return withConnection(this.#options, timeout, signal, (connection) =>
-      readReplicationLook(connection, placeOf(this.#options)),
+      readReplicationSnapshot(connection, placeOf(this.#options)),
     );
   }
 

@@ -1,6 +1,6 @@
 import { isSameHost, type Address } from '../../domain/address.js';
 import { MEMBER_NAME, slotOf } from '../../domain/entitlement.js';
-import { hasDiverged, type ReplicationLook, type Walsender } from '../../domain/replication.js';
+import { hasDiverged, type ReplicationSnapshot, type Walsender } from '../../domain/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay } from '../../util/retry.js';
@@ -49,14 +49,14 @@ export class Standbys {
    * The standbys among `names` that are streaming. A connected standby that is still catching up also counts, for up to
    * `CATCHES_UP_WITHIN`.
    */
-  there(names: readonly string[], look: ReplicationLook, now: Milliseconds): ReadonlySet<string> {
+  there(names: readonly string[], look: ReplicationSnapshot, now: Milliseconds): ReadonlySet<string> {
     const there = names.filter((name) => this.#isThere(name, look, now));
     for (const name of this.#notStreamingSince.keys())
       if (!names.includes(name)) this.#notStreamingSince.delete(name);
     return new Set(there);
   }
 
-  #isThere(name: string, { walsenders }: ReplicationLook, now: Milliseconds): boolean {
+  #isThere(name: string, { walsenders }: ReplicationSnapshot, now: Milliseconds): boolean {
     const own = walsenders.filter((one) => one.name === name && this.isMember(one) && !hasDiverged(one));
     if (own.length === 0) return false;
     if (own.some(({ state }) => state === 'streaming')) {
@@ -78,14 +78,14 @@ export class Standbys {
   }
 
   /** The standbys that could become promotion candidates, sorted by lag (smallest first). */
-  candidates(look: ReplicationLook, now: Milliseconds): readonly string[] {
+  candidates(look: ReplicationSnapshot, now: Milliseconds): readonly string[] {
     const streaming = look.walsenders.filter(({ state }) => state === 'streaming');
     const fit = streaming.filter((walsender) => this.#isFit(walsender, look, now));
     const lag = ({ flushed }: Walsender): number => Number(look.flushed - (flushed ?? 0n));
     return fit.sort((a, b) => lag(a) - lag(b) || (a.name < b.name ? -1 : 1)).map(({ name }) => name);
   }
 
-  #isFit(walsender: Walsender, look: ReplicationLook, now: Milliseconds): boolean {
+  #isFit(walsender: Walsender, look: ReplicationSnapshot, now: Milliseconds): boolean {
     const { name, pid, flushed } = walsender;
     if (!MEMBER_NAME.test(name) || name === this.#self) return false;
     // This standby has only just connected, and has not reported a position yet.
@@ -102,7 +102,7 @@ export class Standbys {
    * Why this standby cannot become a promotion candidate. Its application_name alone proves nothing, because a copy of
    * another member's data directory would connect with that member's name.
    */
-  #whyUnfit(walsender: Walsender, { walsenders }: ReplicationLook): string | undefined {
+  #whyUnfit(walsender: Walsender, { walsenders }: ReplicationSnapshot): string | undefined {
     const { name, address, slot } = walsender;
     const expected = this.#addressOf(name);
     if (expected === undefined) return 'the cluster manager knows no address for a member with this name';
@@ -121,7 +121,7 @@ export class Standbys {
    * Records a failed attempt to make a standby synchronous. pgcm retries after a delay, or as soon as the standby
    * reconnects.
    */
-  failed(name: string, look: ReplicationLook, now: Milliseconds): void {
+  failed(name: string, look: ReplicationSnapshot, now: Milliseconds): void {
     const walsender = look.walsenders.find((one) => one.name === name)?.pid ?? 0;
     const before = this.#failures.get(name);
     const count = before?.walsender === walsender ? before.count + 1 : 0;

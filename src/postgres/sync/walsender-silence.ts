@@ -1,4 +1,4 @@
-import type { ReplicationLook, Walsender } from '../../domain/replication.js';
+import type { ReplicationSnapshot, Walsender } from '../../domain/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
 
 /**
@@ -41,7 +41,7 @@ export class WalsenderSilence {
   #lookedAt: Milliseconds = -Infinity;
 
   /** @returns the walsenders that have just been found silent, and for how long they have been silent */
-  update(look: ReplicationLook, now: Milliseconds): ReadonlyMap<Walsender, Milliseconds> {
+  update(look: ReplicationSnapshot, now: Milliseconds): ReadonlyMap<Walsender, Milliseconds> {
     const before = now - this.#lookedAt > MAX_UPDATE_GAP ? new Map<string, Seen>() : this.#seen;
     this.#lookedAt = now;
     this.#seen = new Map();
@@ -60,7 +60,7 @@ export class WalsenderSilence {
 
 function seenNow(
   walsender: Walsender,
-  look: ReplicationLook,
+  look: ReplicationSnapshot,
   before: Seen | undefined,
   now: Milliseconds,
 ): Seen {
@@ -79,7 +79,7 @@ function seenNow(
  * Whether the standby has stopped replying. An idle standby gets more time, because it replies only every
  * wal_receiver_status_interval.
  */
-function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationLook, now: Milliseconds): boolean {
+function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationSnapshot, now: Milliseconds): boolean {
   const silence = now - repliedAt;
   const lacks = lackingSince !== undefined && now - lackingSince >= MIN_UNACKNOWLEDGED_TIME;
   if (lacks && silence >= SILENCE_TIMEOUT) return true;

@@ -6,7 +6,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 import { primaryNode, valueOf } from '../../checks/observe.js';
 import { planOf, type SwitchoverContext } from '../context.js';
-import { apiOf, insist, mandateOf } from '../nodes.js';
+import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import type { Step } from '../pipeline.js';
 
 /**
@@ -52,6 +52,6 @@ async function twice(context: SwitchoverContext, timeout: Milliseconds, signal: 
   const api = apiOf(context, planOf(context).primary);
   const deadline = monotonic() + timeout;
   for (let round = 0; round < 2; round += 1) {
-    await insist(signal, () => api.checkpoint(mandateOf(context), deadline - monotonic(), signal));
+    await retryRequest(signal, () => api.checkpoint(mandateOf(context), deadline - monotonic(), signal));
   }
 }

@@ -4,7 +4,7 @@ import type { OpenTransaction } from '../../domain/inspection.js';
 import type { NodeApi } from '../../domain/node-api.js';
 import type { Route } from '../../domain/route.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { refusing } from '../../checks/findings/all.js';
+import { blockingFindings } from '../../checks/findings/all.js';
 import { blockersAmong, describeTransaction } from '../../checks/findings/transactions.js';
 import { topologyOf, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
@@ -13,7 +13,7 @@ import { formatDuration } from '../../util/durations.js';
 import { untilProxiesPaused } from '../acknowledgements.js';
 import { planOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout, requireNone } from '../examine.js';
-import { all, apiOf, insist, mandateOf, secondsSince } from '../nodes.js';
+import { all, apiOf, retryRequest, mandateOf, secondsSince } from '../nodes.js';
 import type { Step } from '../pipeline.js';
 import { Watched } from '../watched.js';
 import { release } from './release.js';
@@ -68,7 +68,7 @@ async function removeBlockers(context: SwitchoverContext, signal: AbortSignal): 
   let transactions = await transactionsOn(context, signal);
   if (await terminate(context, transactions, signal)) transactions = await transactionsOn(context, signal);
   const left = blockersAmong(transactions, { ...options, terminateBlockers: undefined }, primary);
-  requireNone(refusing(left, options));
+  requireNone(blockingFindings(left, options));
 }
 
 async function transactionsOn(
@@ -78,7 +78,7 @@ async function transactionsOn(
   const timeout = inspectionTimeout(context.options);
   const api = apiOf(context, planOf(context).primary);
   const { postgres } = await runWithDeadline('looking for open transactions', 2 * timeout, signal, (on) =>
-    insist(on, () => api.inspect(timeout, on)),
+    retryRequest(on, () => api.inspect(timeout, on)),
   );
   return postgres?.transactions ?? [];
 }
@@ -181,7 +181,7 @@ async function pauseProxies(context: SwitchoverContext, signal: AbortSignal): Pr
   const isProven = context.facts !== undefined && topologyOf(context.facts)?.provenRoutes === true;
   const next = isProven ? context.pausing && context.pausing.from.revision + 1n : undefined;
   const request = { id: holder.id, phase: 'pause', release: undefined, next, duration, timeout } as const;
-  await insist(signal, () => requests.write(request, held, signal));
+  await retryRequest(signal, () => requests.write(request, held, signal));
   const paused = await untilProxiesPaused(context, signal);
   log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
 }
@@ -194,7 +194,7 @@ async function pauseNode(
   signal: AbortSignal,
 ): Promise<void> {
   const order = { timeout: context.options.pauseTimeout, expiry };
-  await insist(signal, () => api.pause(order, mandateOf(context), signal));
+  await retryRequest(signal, () => api.pause(order, mandateOf(context), signal));
 }
 
 /**

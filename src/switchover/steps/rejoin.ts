@@ -4,8 +4,8 @@ import { reportedSteps } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
-import { apiOf, insist, mandateOf } from '../nodes.js';
-import { bounded, type Step } from '../pipeline.js';
+import { apiOf, retryRequest, mandateOf } from '../nodes.js';
+import { withStepTimeout, type Step } from '../pipeline.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
@@ -17,7 +17,7 @@ const GRACE: Milliseconds = 3_000;
  * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
  * manager to start it, unless the node's WAL has diverged from the new primary.
  */
-export const rejoin: Step<SwitchoverContext> = bounded({
+export const rejoin: Step<SwitchoverContext> = withStepTimeout({
   name: reportedSteps.rejoin,
   cleanup: true,
   describe({ options: { rejoinTimeout: timeout }, plan }) {
@@ -31,7 +31,7 @@ export const rejoin: Step<SwitchoverContext> = bounded({
     const { primary: old } = planOf(context);
     const api = apiOf(context, old);
     const order = { primary: move.target, timeout: options.rejoinTimeout };
-    const outcome = await insist(signal, () => api.rejoin(order, mandateOf(context), signal));
+    const outcome = await retryRequest(signal, () => api.rejoin(order, mandateOf(context), signal));
     if (outcome.kind === 'streaming') {
       const fields = { node: old, already: outcome.already };
       log.info(events.clientsRejoin, fields, 'the old primary is a streaming standby');

@@ -10,7 +10,7 @@ import { monotonic } from '../../util/clock.js';
 import { manyListeners, runWithDeadline } from '../../util/deadline.js';
 import { untilProxiesRun } from '../acknowledgements.js';
 import type { Pausing, SwitchoverContext } from '../context.js';
-import { all, insist, mandateOf, secondsSince } from '../nodes.js';
+import { all, retryRequest, mandateOf, secondsSince } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
 import { unmigrate } from './unmigrate.js';
 
@@ -149,7 +149,7 @@ async function releaseProxies(
     duration: options.pauseExpiry,
     timeout: options.pauseTimeout,
   };
-  await insist(signal, () => requests.write(request, held, signal));
+  await retryRequest(signal, () => requests.write(request, held, signal));
   await untilProxiesRun(context, request.release, signal);
 }
 
@@ -161,6 +161,6 @@ async function releaseNode(
 ): Promise<void> {
   const { options, log } = context;
   const startedAt = monotonic();
-  await insist(signal, () => api.resume(target, options.resumeTimeout, mandateOf(context), signal));
+  await retryRequest(signal, () => api.resume(target, options.resumeTimeout, mandateOf(context), signal));
   log.info(events.clientsResume, { endpoint: api.endpoint, elapsed: secondsSince(startedAt) });
 }

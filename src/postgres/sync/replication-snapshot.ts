@@ -1,5 +1,5 @@
 import { PgcmError } from '../../domain/errors.js';
-import type { ReplicationLook, Walsender } from '../../domain/replication.js';
+import type { ReplicationSnapshot, Walsender } from '../../domain/replication.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
 
@@ -19,7 +19,10 @@ const REPLICATION_QUERY = `
              LEFT JOIN pg_replication_slots AS l ON l.active_pid = w.pid AND l.slot_type = 'physical') ON true`;
 
 /** Reads the primary's replication settings, flush position and walsenders. `what` names the server in errors. */
-export async function readReplicationLook(connection: Connection, what: string): Promise<ReplicationLook> {
+export async function readReplicationSnapshot(
+  connection: Connection,
+  what: string,
+): Promise<ReplicationSnapshot> {
   const rows = await connection.query(REPLICATION_QUERY);
   const [first] = rows;
   const flushed = positionOf(first?.['flushed']);

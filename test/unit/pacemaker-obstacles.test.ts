@@ -172,7 +172,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       'id="c" rsc="msPostgresql" node="pg01" score="INFINITY"',
       'id="d" rsc="msPostgresql" node="arbiter" score="-INFINITY"',
       'id="e" rsc-pattern="^other" role="Promoted" node="pg01" score="INFINITY"',
-      'id="f" rsc-pattern="!sql" role="Promoted" node="pg01" score="INFINITY"',
+      'id="f" rsc-pattern="!^msPostgresql$" role="Promoted" node="pg01" score="INFINITY"',
     ];
     for (const one of harmless)
       assert.deepEqual(

@@ -197,10 +197,10 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
   if (resources.some((one) => own.includes(one))) return true;
   if (pattern === undefined) return false;
   try {
-    // In Pacemaker, a leading ! selects the resources that do not match.
-    const isInverted = pattern.startsWith('!');
-    const expression = new RegExp(isInverted ? pattern.slice(1) : pattern);
-    return own.some((one) => expression.test(one) !== isInverted);
+    // In Pacemaker, a leading ! selects the top-level resources that do not match. Only the clone is at the top level.
+    if (pattern.startsWith('!')) return !new RegExp(pattern.slice(1)).test(resource);
+    const expression = new RegExp(pattern);
+    return own.some((one) => expression.test(one));
   } catch {
     // JavaScript does not support every POSIX regular expression. If the pattern is not supported, assume that it
     // matches.

@@ -64,11 +64,13 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       pipes.stdout?.destroy();
       // Keep reading stderr, because its last lines tell the caller how far the program got. Give up after KILL_GRACE:
       // a child process in another process group survives the kill, and so does a program stuck in disk I/O.
-      setTimeout(() => {
+      const giveUp = (): void => {
         pipes.stderr?.destroy();
         child.unref();
         settle(() => reject(error));
-      }, KILL_GRACE).unref();
+      };
+      // If pgcm has stalled, the timer fires before Node.js has read the pipe. setImmediate runs after that read.
+      setTimeout(() => setImmediate(giveUp), KILL_GRACE).unref();
     };
     const timer = setTimeout(
       () =>

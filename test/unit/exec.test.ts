@@ -119,6 +119,8 @@ describe('exec', () => {
     // This blocks the event loop, so the output is still in the pipe when the signal is aborted.
     execFileSync(...sh(`until test -e ${written}; do sleep 0.01; done`), { timeout: usual.timeout });
     controller.abort();
+    // Stall for longer than `exec` waits for a killed program.
+    execFileSync('sleep', ['0.6']);
     await assert.rejects(call, { code: 'aborted' });
     assert.equal(stderr, 'last words\n');
   });

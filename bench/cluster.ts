@@ -74,8 +74,8 @@ function psql(playground: Playground, node: string, database: string, query: str
 }
 
 /**
- * @returns the address of the server that a new client reaches through the PgBouncer on the given host. Returns the
- * text 'a standby' instead if that server is in recovery, or the error message if the connection fails.
+ * Connects through the PgBouncer on the given host, and returns the address of the server that answers. If that server
+ * is in recovery, returns the text 'a standby'. If the connection fails, returns the error message.
  */
 export async function serverBehindPgbouncer(
   playground: Playground,

@@ -48,8 +48,8 @@ export function workBetween(before: readonly Metrics[], after: readonly Metrics[
   const received = (method: string): number =>
     grown('grpc_server_msg_received_total', `grpc_method="${method}"`);
   return {
-    // Every etcd member applies and counts every write, so a sum would count each write several times. Use the
-    // largest increase of any member. A member that has restarted counts from 0 again, and reports too few writes.
+    // Every etcd member applies and counts every write, so a sum would count each write several times. One member's
+    // counter is enough, but a restart resets that counter to 0. So use the largest increase of any member.
     puts: Math.max(
       ...after.map((metrics, index) => {
         const earlier = before[index];

@@ -1,6 +1,6 @@
 /**
- * Takes the primary down while clients are writing, and records what the clients see. One prober per node runs at the
- * same time. A prober is a program that repeatedly checks whether its node accepts writes.
+ * Takes the primary down while clients are writing, and records what the clients see. Meanwhile, each node is watched
+ * by a prober: a program that repeatedly checks whether the node accepts writes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';

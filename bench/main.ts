@@ -33,8 +33,8 @@ What \`switchover\` and \`loss\` report
   that the machine is too busy for useful results.
   stall_ms      longest time in which no client got an acknowledgement for a write
   max_wait_ms   longest time that one successful statement took
-  manager_ms    the part of stall_ms that the cluster manager needs until the new primary accepts writes.
-                \`switchover\` measures it from the request to the cluster manager. \`loss\` measures it from the failure.
+  manager_ms    the cluster manager's share of stall_ms. With \`switchover\`, it starts when the cluster manager is asked
+                to move the primary. With \`loss\`, it starts at the failure. It ends when the new primary accepts writes.
   overhead_ms   stall_ms minus manager_ms
   errors        failed statements and connections
   lost          writes that were acknowledged, but are missing on the new primary

@@ -45,7 +45,7 @@ export type LoadRecord = Ack | Failure | Started | Ended;
 export interface Target {
   readonly name: string;
   readonly host: string;
-  /** Alternatives to `host`. If set, a client tries the hosts and uses the first one that accepts writes. */
+  /** Alternatives to `host`. A client tries `host` and these hosts, and uses the first one that accepts writes. */
   readonly others?: readonly string[];
   readonly port: number;
   readonly clients: number;
@@ -107,15 +107,15 @@ export type ProxiesRecord =
 export const etcdRoles = ['follower', 'leader'] as const;
 export type EtcdRole = (typeof etcdRoles)[number];
 
-/** Arguments of routes-main.js. `bench routes` runs this program in a separate root file system that contains etcd. */
+/** Arguments of routes-main.js, the program that takes the measurements for the command `bench routes`. */
 export interface RoutesConfig {
   /** The measurement is repeated with each of these numbers of proxies. The last number gives the main result. */
   readonly sizes: readonly number[];
   /** How many new routes are published in each measurement. Five more routes follow in a burst at the end. */
   readonly puts: number;
   /**
-   * The benchmark kills the etcd member with this role after it has published a third of the routes. Killing the leader
-   * interrupts all etcd watches.
+   * After a third of the routes are published, the benchmark kills the etcd member that has this role. Killing the
+   * leader interrupts all etcd watches.
    */
   readonly kill: EtcdRole;
   /** How long to measure resource usage while no routes are published. */

@@ -37,8 +37,8 @@ export interface RouteFigures {
    */
   readonly acked_ms: Percentiles;
   /**
-   * The larger of two counts: how often a proxy did not apply a route within `limitMs`, and how often a proxy did not
-   * confirm a route within `limitMs`. A route is not missed if the proxy applied or confirmed a newer route in time.
+   * How often a proxy missed a route. A proxy has `limitMs` to apply and confirm each route (or a newer one). Failures
+   * to apply and failures to confirm are counted separately, and this field holds the larger count.
    */
   readonly missed: number;
   /** How often a proxy applied or confirmed an older route after a newer route. */

@@ -19,9 +19,9 @@ import {
   type ClientsView,
 } from './under-load.js';
 
-/** A group of clients. They are spread evenly over the PgBouncers of all hosts whose kind is listed in `kinds`. */
+/** A group of clients. They are spread evenly over the PgBouncers of the selected hosts. */
 export interface Spread {
-  /** The default is every host with a PgBouncer. */
+  /** Selects the hosts by their kind. The default is every host with a PgBouncer. */
   readonly kinds?: readonly HostKind[];
   readonly clients: number;
 }
@@ -120,8 +120,8 @@ async function afterwards(
 }
 
 /**
- * Returns the indexes of the clients whose target (PgBouncer) satisfies `match`. Clients are numbered in the order of
- * the targets.
+ * Each target is a PgBouncer with some clients. The clients are numbered from 0, starting with the first target.
+ * Returns the client numbers of the targets that satisfy `match`.
  */
 export function clientsOf(targets: readonly Target[], match: (target: Target) => boolean): number[] {
   return targets

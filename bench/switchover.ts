@@ -51,8 +51,8 @@ export interface ProxiesReport {
   readonly without_proxies: Series;
   readonly with_proxies: Series;
   /**
-   * How much the additional proxies add to the median of overhead_ms. overhead_ms is the time without writes, minus the
-   * time that the cluster manager needed.
+   * How much the additional proxies increase the median overhead (overhead_ms). The overhead is the time in which no
+   * client could write, minus the time that the cluster manager took to move the primary.
    */
   readonly growth_ms: number;
 }
@@ -79,7 +79,8 @@ export async function benchSwitchover(
 }
 
 /**
- * Measures switchovers under pgbench load. Every second run skips the CHECKPOINT that precedes a switchover.
+ * Measures switchovers under pgbench load. The runs alternate: one with a CHECKPOINT before the switchover, one
+ * without.
  */
 export async function benchWithPgbench(
   playground: Playground,

@@ -53,8 +53,8 @@ export class Cluster {
   /** Chooses addresses that no other demo uses. Does not start the cluster. */
   static async prepare(programs: Programs, signal: AbortSignal): Promise<Cluster> {
     let network = await Network.claim();
-    // Network.claim() can return addresses that are still in use: with --keep, a cluster keeps running after its demo
-    // has exited and released the claim. So check that no etcd listens there.
+    // Network.claim() reserves addresses only until the demo exits. But with --keep, the cluster of an earlier demo may
+    // still run on these addresses. So check that no etcd listens there.
     while (!(await isFree(network.address(hosts.indexOf('etcd') + 1), ports.etcd)))
       network = await Network.claim();
     return new Cluster(network, programs, signal);

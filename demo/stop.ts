@@ -26,7 +26,8 @@ for (let left = marked(); left.length > 0; left = marked()) {
   for (const pid of left) sendSignal(pid, 'SIGKILL');
   await delay(5);
 }
-// PostgreSQL's children can outlive the postmaster. marked() misses them, because /proc shows no environment for them.
+// Child processes of the postmaster may still run. The loop above finds processes by an environment variable, but /proc
+// shows no environment for these children. So find them by their data directory.
 for (const host of databaseHosts) {
   await killProcesses(join(folder, host, 'data'), limitMs, AbortSignal.timeout(limitMs));
 }

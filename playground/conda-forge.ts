@@ -59,7 +59,8 @@ export async function installFromCondaForge(
       'micromamba',
       [
         ...['create', '--yes', '--quiet', '--override-channels', '--channel', 'conda-forge'],
-        // With --relocate-prefix, the programs look for their files under `mountedAt`, their path on the hosts.
+        // Playground hosts mount the installation at `mountedAt`. --relocate-prefix makes the programs look for their
+        // files there.
         ...['--prefix', prefix, '--relocate-prefix', packages[name].mountedAt(version), `${name}=${version}`],
       ],
       { timeoutMs: downloadDeadlineMs, signal },

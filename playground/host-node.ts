@@ -19,7 +19,7 @@ export async function nodeForHosts(release: Release, request: CondaRequest): Pro
   const { variables } = process.config as { variables: { node_shared?: boolean } };
   if (release.name !== releaseOfThisRoot() && variables.node_shared === true) {
     throw new PlaygroundError(
-      `Hosts on Debian ${release.name} cannot run ${process.execPath}, because this Node.js binary needs the shared libraries of this machine.` +
+      `The playground hosts cannot run ${process.execPath}. This Node.js binary needs the shared libraries of this machine, but the hosts use a different Debian release (${release.name}).` +
         ' Install micromamba, use Node.js from nodejs.org, or choose the Debian release of this machine.',
     );
   }

@@ -48,8 +48,8 @@ export interface Layer {
 export interface LayerRequest {
   readonly cache: string;
   /**
-   * A file in the repository that lists packages to install in addition to docker/packages.txt. Each of these package
-   * lists gets its own cache folder.
+   * A file in the repository that lists packages to install in addition to docker/packages.txt. A layer with these
+   * extra packages is cached in a separate folder, which is named after the file.
    */
   readonly packages?: string | undefined;
   readonly release: Release;

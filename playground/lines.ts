@@ -3,7 +3,8 @@ import type { Readable } from 'node:stream';
 
 /**
  * Calls `callback` for each line of a stream. The caller must add an error handler to the stream. The readline
- * interface emits every stream error again, which would crash the process. So onLine() ignores these duplicates.
+ * interface emits each stream error a second time. onLine() catches and ignores this duplicate, because an unhandled
+ * error would crash the process.
  */
 export function onLine(stream: Readable, callback: (line: string) => void): void {
   createInterface(stream).on('line', callback).on('error', ignore);

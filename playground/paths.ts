@@ -23,8 +23,9 @@ export interface PlaygroundPaths {
   /** Mount point of the playground's tmpfs. Outside the playground's mount namespace, this folder is empty. */
   readonly world: string;
   /**
-   * A command-line argument that identifies the playground's processes, so that `down` can find them. A process has
-   * this argument if it holds one of the playground's locks, or keeps the playground's namespaces alive.
+   * A command-line argument that identifies the playground's processes, so that `down` can find them. Two kinds of
+   * process have this argument: processes that hold a lock for the playground, and processes that keep its namespaces
+   * alive.
    */
   readonly marker: string;
 }

@@ -33,8 +33,8 @@ export function findMarked(marker?: string): MarkedProcess[] {
 }
 
 /**
- * Finds the running playgrounds and `layer exec` commands, and returns the name and state folder of each. All of them
- * use a layer (a cached set of installed Debian packages).
+ * A layer is a cached set of installed Debian packages. It is used by running playgrounds, and by the command
+ * `npm run playground -- layer exec`. Returns the name and state folder of each such playground or command.
  */
 export function layerUsers(): { name: string; directory: string }[] {
   return findMarked()
@@ -75,9 +75,9 @@ function describe(pid: number): MarkedProcess | undefined {
 /**
  * Kills every process with this marker and waits until all are gone.
  *
- * PID 1 of each namespace is killed first. Its parent, `unshare`, then reaps it and exits. The loop kills any remaining
- * `unshare` in a later round. The loop also finds processes that are forked in the meantime, because they inherit the
- * marker.
+ * This function works in rounds. It first kills PID 1 of each namespace. The parent process, `unshare`, then reaps its
+ * child and normally exits. Later rounds kill whatever is left. They also find newly forked processes, because these
+ * inherit the marker.
  * @param keep PID of a process that must not be killed
  * @returns how many processes were killed
  * @throws PlaygroundError if a process still exists after timeoutMs

@@ -58,8 +58,8 @@ async function readmit(playground: Playground, name: string, via: string): Promi
 }
 
 /**
- * Waits until crm_mon shows the new primary, a moment after the promotion. rejoin() must skip that node, because the
- * running primary also has a lock file and must keep it.
+ * Returns the name of the new primary. This needs a wait, because crm_mon shows a promotion only after a moment.
+ * rejoin() uses the name to skip the primary, which also has a lock file and must keep it.
  */
 async function waitForPrimary(playground: Playground, node: string): Promise<string> {
   const deadline = performance.now() + primaryWithinMs;
@@ -121,8 +121,8 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Lift the
   // ban.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
-  // readmit() may have to be repeated. Pacemaker may have tried to start PostgreSQL during the copy. If that attempt
-  // fails after readmit(), Pacemaker blocks PostgreSQL on this node again.
+  // readmit() may have to be repeated. Pacemaker may have begun to start PostgreSQL during the copy. Such a start can
+  // still be running when readmit() returns. If the start then fails, Pacemaker blocks PostgreSQL on this node again.
   for (let tries = 1; tries <= maxReadmissions; tries++) {
     await readmit(playground, lost, primary.name);
     if (await streams(playground, lost, primary.name)) return true;

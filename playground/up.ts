@@ -56,7 +56,7 @@ export interface UpOptions {
   readonly environment?: NodeJS.ProcessEnv | undefined;
 }
 
-/** What the hosts run instead of pgcm's cluster. Both paths are relative to the checkout. */
+/** The software that the hosts run instead of pgcm. `start` and `packages` are paths relative to the checkout. */
 export interface OtherSetup {
   /** Start script. It replaces docker/node-start and runs with the same environment variables. */
   readonly start: string;

@@ -28,7 +28,7 @@ const emitter = new Emitter();
 const folder = await mkdtemp(join(tmpdir(), 'pgcm-proxies-'));
 const log = complaintsOf('');
 const etcd = createEtcd(etcdOptions(config, ''), log);
-/** Stops the etcd watch on the registrations of the proxies. It is aborted once all proxies are registered. */
+/** This controller is aborted once all proxies are registered in etcd. That stops the watch on their registrations. */
 const registered = new AbortController();
 const registry = new EtcdProxyRegistry(etcd, followed, log);
 // Every proxy adds a listener to `stop`, so disable Node's warning about too many listeners.

@@ -9,8 +9,8 @@ import type { Put } from '../route-figures.js';
 import type { Acknowledgements } from './acknowledgements.js';
 
 /**
- * A proxy has this much time to apply a new route (the address of the primary) or any later route. If the proxy takes
- * longer, the route counts as missed.
+ * A proxy has this much time to apply a new route (the address of the primary). If the proxy takes longer, the route
+ * counts as missed. The proxy may skip a route if it applies a newer one within this time.
  */
 export const limitMs = 10_000;
 /**

@@ -72,7 +72,7 @@ export class SimulatedProxy implements Service {
     return new SimulatedProxy(name, etcd, daemon);
   }
 
-  /** The route (address of the primary) that PgBouncer was using at the proxy's last successful check. */
+  /** The latest route (address of the primary) that the proxy has applied to PgBouncer and then verified. */
   get verified(): Latest<VerifiedRoute | undefined> {
     return this.daemon.proxy.verified;
   }

@@ -50,7 +50,7 @@ export async function observe(
   await makeTables(playground, from.name);
   const hosts = await playground.hosts();
   const staying = event === 'loss' ? hosts.filter(({ name }) => name !== from.name) : hosts;
-  // Clients with a list of hosts (like libpq) get all hosts, including the one that will lose its power.
+  // Some clients choose the host themselves, as libpq can. They get all hosts, even the one that will lose power.
   const targets = method.targets(method.choosesHost === true ? hosts : staying, clients);
   const load = await startLoad(playground, targets);
   try {

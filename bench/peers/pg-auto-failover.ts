@@ -14,7 +14,8 @@ const shorterTimes = {
 } as const;
 /**
  * A primary that is cut off from the network stops itself after this many seconds. The monitor promotes another node
- * after primary_demote_timeout. The old primary must have stopped by then, so this timeout must be the shorter one.
+ * after primary_demote_timeout. The old primary must have stopped by then, so `shorterPartitionTimeout` must be less
+ * than primary_demote_timeout.
  */
 const shorterPartitionTimeout = 5;
 

@@ -16,8 +16,8 @@ export interface ClusterKind {
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**
-   * Describes what is not ready yet, for example "Patroni to choose a leader". Returns undefined once there is a
-   * primary and all nodes are online. `view` is the state that the first Postgres node (pg01) reports.
+   * Returns the end of a "waiting for ..." message, such as "waiting for Patroni to choose a leader". Returns undefined
+   * once there is a primary and all nodes are online. `view` is the state that the first Postgres node (pg01) reports.
    */
   missing(view: ClusterView, nodes: readonly HostStatus[]): Missing;
 }

@@ -4,8 +4,9 @@ import { runChecked } from '../exec.js';
 import type { PlaygroundPaths } from '../paths.js';
 
 /**
- * The file that stores the name of the playground's control group. systemd needs a control group for each host. When a
- * playground ends, the kernel does not remove its control groups, so removeCgroup() must do that.
+ * Returns the path of the file that stores the name of the playground's control group (cgroup). This group has a
+ * subgroup for each host, which the host's systemd needs. When a playground ends, the kernel does not remove these
+ * groups, so removeCgroup() must do that.
  */
 function fileOf(paths: PlaygroundPaths): string {
   return join(paths.directory, 'cgroup');
@@ -22,7 +23,7 @@ export function newCgroup(paths: PlaygroundPaths): string {
 export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
   if (!existsSync(fileOf(paths))) return;
   const commands = [
-    // Not every machine has cgroup v2 mounted at /sys/fs/cgroup.
+    // Mount cgroup v2 in a private mount namespace, because some machines do not have it at /sys/fs/cgroup.
     'mount -t cgroup2 cgroup2 /sys/fs/cgroup',
     'cd "/sys/fs/cgroup/$0" || exit 0',
     // After the last process has exited, the kernel needs a moment to mark the group as empty.

@@ -1,6 +1,6 @@
-# Shared functions for the scripts that prepare a root folder, either for a host or for the "layer". The layer is an
-# overlay that contains the Debian packages of all hosts. These scripts run in their own mount and PID namespaces, so
-# nothing stays mounted when they are killed.
+# All playground hosts share the "layer", an overlay file system that contains their Debian packages.
+# The functions below are for the scripts that prepare the root folder of the layer or of a host. These scripts run in
+# their own mount and PID namespaces, so nothing stays mounted when they are killed.
 
 # Folders that we create here are part of the hosts' file system, so every user on the hosts must be able to read them.
 umask 022
@@ -39,7 +39,7 @@ bind_read_only() { # SOURCE TARGET
     mount -o remount,bind,ro "$2"
 }
 
-# Run a command in the root folder ROOT with a clean environment, but with the caller's proxy settings.
+# Run a command in the root folder ROOT with a clean environment. Only the caller's HTTP proxy variables are kept.
 # Usage: in_layer ROOT COMMAND...
 in_layer() {
     in_layer_root=$1

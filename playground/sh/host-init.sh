@@ -6,16 +6,17 @@
 # in new net, pid, mount, uts and ipc namespaces, but still sees the mounts of the world. ROOT is the disk of the host.
 # This disk is mounted in the world, so it stays mounted when the host is switched off.
 #
-# Reports its progress to the daemon of the playground through file descriptor 3: "pid N" at the start, and "booted"
-# before the start script runs. After "pid N", this script waits for a line on standard input. The daemon sends this
-# line when the host has its network interface eth0.
+# This script reports its progress to the playground's daemon through file descriptor 3:
+# 1. The script writes "pid N", and waits for a line on standard input.
+# 2. The daemon sends that line when the host has its network interface eth0.
+# 3. The script writes "booted" just before it runs START.
 set -eu
 . "$(dirname "$0")/chroot.sh"
 root=$1 share=$2 repository=$3 node=$4 seed=$5 address=$6
 shift 6
 
-# The daemon needs the PID that this process has in the world. /proc shows that PID, because it is still the /proc of
-# the world.
+# This process is PID 1 inside the host, but the daemon needs its PID in the world's namespace. The world's /proc is
+# still mounted here, so read the PID from there.
 read -r pid rest </proc/self/stat
 echo "pid $pid" >&3
 read -r cable

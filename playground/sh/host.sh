@@ -53,7 +53,8 @@ create() { # IP [FROM]
 }
 
 start() {
-    # Run the systemd-nspawn of the hosts' Debian release, with the libraries of this release.
+    # The host may run a different Debian release than this machine. Take systemd-nspawn and its libraries from the
+    # host's release.
     libraries=$(echo "$folder"/build/root/usr/lib/*-linux-gnu)
     setsid sh -c 'echo $$ >"$0/cgroup.procs"; exec "$@"' "$cgroup" \
         "$folder"/build/root/lib*/ld-linux-*.so.* --library-path "$libraries:$libraries/systemd" \

@@ -2,8 +2,8 @@
 # Build the root folder from which the test hosts of one Debian release boot.
 # Usage: hosts-build.sh MARKER DIRECTORY ARCHIVES RELEASE PACKAGE...
 #   MARKER     a tag on the command line, by which `playground down` finds this process
-#   DIRECTORY  the script writes the root folder to DIRECTORY/result/root, and systemd-nspawn to
-#              DIRECTORY/result/nspawn. Everything else in DIRECTORY is temporary
+#   DIRECTORY  the build folder. The script builds the root folder in DIRECTORY/result/root. It unpacks the program
+#              systemd-nspawn into DIRECTORY/result/nspawn. Everything else in DIRECTORY is temporary
 #   ARCHIVES   folder for downloaded .deb files; they are kept for the next build
 #   PACKAGE    a package to download, but not to install. The hosts can install it later without a network.
 # Runs in its own mount and PID namespaces.

@@ -21,12 +21,12 @@ open_root "$base" "$directory/upper"
 mkdir -p "$root/etc/postgresql-common"
 echo 'create_main_cluster = false' >"$root/etc/postgresql-common/createcluster.conf"
 
-# If PostgreSQL or etcd is installed on this machine, its data is visible in the overlay. Delete the data there, so that
-# the package scripts do not try to upgrade it. The real files on this machine do not change.
+# If PostgreSQL or etcd is installed on this machine, its data is visible in the overlay. The package scripts would try
+# to upgrade this data, so delete it from the overlay. The real files on this machine do not change.
 for path in var/lib/postgresql etc/postgresql var/log/postgresql var/lib/etcd; do
     [ ! -d "$root/$path" ] || find "$root/$path" -mindepth 1 -maxdepth 1 -exec rm -rf {} +
 done
-# Do the same for Pacemaker and Corosync. Their packages contain these directories, so delete only the files in them.
+# Also delete the files of Pacemaker and Corosync. Keep the directories, because they are part of the packages.
 for path in var/lib/corosync var/lib/pacemaker; do
     [ ! -d "$root/$path" ] || find "$root/$path" ! -type d -exec rm -f {} +
 done
@@ -36,7 +36,8 @@ install_packages "$@"
 rm -f "$root/usr/sbin/policy-rc.d"
 mkdir -p "$root/opt/pgcm" "$root/opt/node" "$root/opt/power" "$root/opt/seed" "$root/usr/local/bin"
 ln -sf /opt/node/bin/node "$root/usr/local/bin/node"
-# Bypass Debian's psql wrapper, a Perl script that selects the PostgreSQL version. It takes longer than most queries.
+# Bypass Debian's psql wrapper, a Perl script that selects the PostgreSQL version. Starting the wrapper takes longer
+# than most queries.
 version=$(PGCM_RELEASE=$release "$(dirname "$0")/../../docker/postgresql-version")
 ln -sf "/usr/lib/postgresql/$version/bin/psql" "$root/usr/local/bin/psql"
 say "all packages are installed"

@@ -1,12 +1,14 @@
 #!/bin/sh
-# Run one command in a temporary root folder on top of the layer (the installed Debian packages of the hosts).
+# Run one command in a temporary root folder. This folder is mounted over the "layer", an overlay that contains the
+# Debian packages of the playground's hosts.
 # Usage: layer-exec.sh MARKER LAYER LAYER_WORK SCRATCH REPOSITORY NODE POSTGRESQL VARIABLE=VALUE... COMMAND...
-#   MARKER               a tag on the command line, by which other commands see that the layer is in use
+#   MARKER               a tag. Other playground commands look for it in the process list, to see if the layer is in use
 #   LAYER_WORK, SCRATCH  see mount_scratch in chroot.sh
 #   NODE                 the folder of Node.js, which contains bin/node
-#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. The folder name must be the version
-# Runs as PID 1 of its own mount, pid, net, uts and ipc namespaces. When this script ends, the kernel ends every process
-# that the command has left running.
+#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. Name the folder after the version.
+#
+# This script runs as PID 1, in its own mount, pid, net, uts and ipc namespaces. When the script ends, the kernel ends
+# every process that the command has left running.
 set -eu
 . "$(dirname "$0")/chroot.sh"
 layer=$2 layer_work=$3 scratch=$4 repository=$5 node=$6 postgresql=$7

@@ -30,7 +30,7 @@ open_root() {
     printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
     chmod 755 "$root/usr/sbin/policy-rc.d"
 
-    # In container images, this file makes apt delete every downloaded package.
+    # Keep the downloaded packages. Container images have this file, which tells apt to delete them.
     rm -f "$root/etc/apt/apt.conf.d/docker-clean"
     # Deleting this file stops man-db from updating its index. That saves several seconds.
     rm -f "$root/var/lib/man-db/auto-update"

@@ -10,7 +10,7 @@
 # this shell is PID 1, and starts the daemon (COMMAND) as its child. When the daemon ends, the world ends, too, because
 # nobody could control the hosts any more.
 set -u
-# Folders that we create here are part of the hosts' file system, so every user on the hosts must be able to read them.
+# The daemon inherits this umask. It creates folders in the hosts' file system, and all users must be able to read them.
 umask 022
 shift
 ip link set lo up

@@ -66,8 +66,8 @@ export class Host {
     const names = this.config.hosts.map(({ address, name }) => `${address} ${name}\n`);
     this.replace(etc('hosts'), `127.0.0.1 localhost\n${names.join('')}`);
     this.replace(etc('hostname'), `${this.plan.name}\n`);
-    // The playground has no name server. So empty resolv.conf. Otherwise programs would wait for the real machine's
-    // name server, which they cannot reach.
+    // The playground has no name server. Write an empty resolv.conf, so that programs do not wait for the real
+    // machine's name server, which they cannot reach.
     this.replace(etc('resolv.conf'), '');
     if (this.config.disks === 'losing' && this.plan.kind === 'postgres') await this.makeLosingDisks(folder);
   }

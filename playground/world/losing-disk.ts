@@ -23,7 +23,7 @@ export interface LosingDiskPlan {
   /** Where the file system is mounted. */
   readonly mountPoint: string;
   /**
-   * The folders of the simulated host that this disk stores. Each folder is copied to the disk, and the copy is
+   * The simulated host keeps these folders on this disk. Each folder is copied to the disk, and the copy is
    * bind-mounted over the original.
    */
   readonly folders: readonly string[];
@@ -55,8 +55,8 @@ export class LosingDisk {
   }
 
   /**
-   * Mounts the disk again after drop(). Does nothing if the disk is still mounted. For example, the disk stays mounted
-   * when the host shuts itself down.
+   * Mounts the disk again after drop(). Does nothing if the disk is still mounted. That is the case after a host has
+   * shut itself down, for example.
    */
   async mount(): Promise<void> {
     if (this.mounted) return;

@@ -4,8 +4,9 @@ import { lockPrefix } from '../../src/etcd/stores/lock-key.js';
 import { replaceGenerated } from './markdown.js';
 
 /**
- * Shell commands that create an etcd role for each entry of etcdRights. They need two shell variables: NAMESPACE (the
- * option etcd-namespace) and MASTER (the option etcd-postgres-master-key).
+ * Shell commands that create an etcd role for each entry of etcdRights. The commands use two shell variables:
+ * - NAMESPACE must hold the value of the option etcd-namespace.
+ * - MASTER must hold the value of the option etcd-postgres-master-key.
  */
 export function roleCommands(): string {
   return Object.entries<Rights>(etcdRights)

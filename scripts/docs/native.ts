@@ -14,7 +14,7 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
   isConfirmed: ([yes]) =>
     `the entitlement record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>
-    'the etcd outage has lasted at least as long as `isolation-timeout`, and at least one promotable standby is not streaming from this member',
+    'the etcd outage has reached `isolation-timeout`,<br>**and** a promotable standby is not streaming from this member',
   primary: ([state]) => `the primary ${state === 'works' ? 'works' : 'is lost'}`,
   stream: ([state]) =>
     state === 'differs'

@@ -25,7 +25,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'To request the lock, `pgcm failover` or `pgcm cleanup` writes a key that is named after its own etcd lease. If several ' +
       'keys exist, the oldest key (the smallest create revision) holds the lock. The predecessor of pgcm, pgsql-cluster-manager, uses the ' +
-      'same keys with an empty value, so the two tools never run a switchover at the same time.',
+      'same lock, so the two tools never run a switchover at the same time. The keys of pgsql-cluster-manager have an empty value.',
     record: lockHolder,
   },
   {
@@ -79,8 +79,8 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/topology',
     about:
       'The topology describes the primary and its standbys. `pgcm supervise` updates this key whenever one of the fields below changes. If the primary changes, the same transaction also writes the ' +
-      'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. To tell which is older, it compares the system ' +
-      'identifiers, and then the timelines if the identifiers are equal. The lower number is older. A timeline has only one ' +
+      'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. The topology with the lower system ' +
+      'identifier is older. If the identifiers are equal, the topology with the lower timeline is older. A timeline has only one ' +
       'primary, so `pgcm supervise` also refuses to replace a working primary with another on the same timeline. Delete this key ' +
       'if an older topology must be published, for example after you have restored PostgreSQL from a backup.',
     record: topology,
@@ -89,7 +89,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
-      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. A standby writes the key just before the standby is promoted. At all other times, `pgcm supervise` on the primary writes ' +
+      'This key is used in native clusters, and in Pacemaker clusters with the pgcm resource agent. Just before its promotion, a standby writes the key. At all other times, `pgcm supervise` on the primary writes ' +
       'the key. The value is one line without spaces, with the fields in the order of the table below. Never edit ' +
       'this key by hand. Without this key, no member is promoted. If the key is lost, recreate it with `pgcm adopt`.',
     record: entitlement,
@@ -141,8 +141,9 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
   names end in \`_ms\`. Timestamps are in RFC 3339 format, and are informational only.
 - Strings and lists that are too long are truncated.
 
-The value of the key \`/master\` (\`etcd-postgres-master-key\`) is not JSON. It is the IP address of the primary. The keys below
-\`/master\` implement the failover lock. pgsql-cluster-manager, the predecessor of pgcm, uses \`/master\` and these keys, too.
+The key \`/master\` contains the IP address of the primary, not JSON. The option \`etcd-postgres-master-key\` sets the name
+of this key. The keys below \`/master\` implement the failover lock. pgsql-cluster-manager, the predecessor of pgcm, uses
+\`/master\` and the keys below it, too.
 
 The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while maintenance mode is on. Its value is the time
 at which you ran \`pgcm maintenance on\`.

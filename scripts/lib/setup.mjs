@@ -38,7 +38,7 @@ function dependencies(loud) {
     return;
   }
   timed('dependencies: npm ci', () => {
-    // If NODE_ENV is production, npm installs the compiler only with --include=dev.
+    // Without --include=dev, npm would skip the compiler if NODE_ENV is `production`.
     npm(['ci', '--include=dev', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error']);
     writeFileSync(stamp, wanted);
     giveToOwner(inRepository('node_modules'));

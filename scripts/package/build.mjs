@@ -102,7 +102,8 @@ function build(deb, { architecture, cache, version, texts, nodeVersion }) {
   setModes(root);
   // All files get the date of the last commit, which makes the build reproducible.
   const environment = { SOURCE_DATE_EPOCH: String(date.getTime() / 1000) };
-  // lintian allows only xz and gzip. Compression levels above -z0 save at most 6 MB, and take up to six times as long.
+  // lintian allows only xz and gzip. -z0 is the fastest level of xz. Higher levels save at most 6 MB, and take up to
+  // six times as long.
   run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, deb], environment);
 }
 

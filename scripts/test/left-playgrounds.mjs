@@ -8,8 +8,8 @@ export const sharedPlayground = 't-shared';
 
 /**
  * Removes every playground whose state is in `folder`, except the shared one.
- * @returns an error message for each leftover playground. Tests must clean up after themselves, so a leftover is an
- * error even if this function could remove it
+ * @returns an error message for each leftover playground, even if it was removed successfully. The reason is that
+ * each test must remove its own playground.
  */
 export function endLeftPlaygrounds(folder, print) {
   // The folder can be missing, because it is deleted together with the last playground.

@@ -44,7 +44,8 @@ const playgrounds = `/run/pgcm-test-${process.pid}`;
  * program
  * @param {object} [options.environment] additional environment variables for the tests
  * @param {string} options.stage the label for this stage of the test run in the output
- * @returns a list of jobs. Each job returns one result per file, plus one for the removal of the shared playground
+ * @returns a list of jobs. Each job runs one or more files, and returns one result per file. An extra result at the end
+ * holds any errors from removing the playground that these files shared
  */
 export function planTestFiles(kind, options) {
   const { pattern, isQuick, except } = options;
@@ -53,8 +54,8 @@ export function planTestFiles(kind, options) {
     .filter((file) => !isQuick || !textOf(file).includes('export const onlyInFullRun ='))
     .filter((file) => except === undefined || !except.test(nameOf(file)));
   const byName = all.filter((file) => pattern?.test(basename(file)));
-  // If no file name matches, the pattern selects tests by name. Then run only the files whose source code matches the
-  // pattern. Any other file would start its servers and then skip all its tests.
+  // If no file name matches, the pattern selects tests by name. In that case, a file runs only if its source code
+  // matches the pattern. Any other file would start its servers and then skip all its tests.
   const files = byName.length > 0 ? byName : all.filter((file) => pattern?.test(textOf(file)) ?? true);
   const namePattern = byName.length > 0 ? undefined : pattern;
 
@@ -92,7 +93,7 @@ export function plan(files) {
   };
 }
 
-/** Test files share a playground if their source contains the same call from this list. */
+/** Each of these calls stands for one shared playground. All test files that contain the call use that playground. */
 const sharedPlaygrounds = ['Cluster.shared(', 'Cluster.sharedWithPacemaker('];
 
 function sharedBy(file) {

@@ -58,10 +58,12 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 }
 
 /**
- * Returns the members of the topology that `pgcm supervise` has published in etcd. supervise always publishes the
- * topology and the route together. If the two name different primaries, another program (such as pgsql-cluster-manager)
- * must have moved the primary. The addresses in the topology are then still right, but the roles are outdated. So this
- * function returns all roles as 'unknown'.
+ * Returns the members that are listed in the topology in etcd.
+ *
+ * `pgcm supervise` always publishes the topology and the route (the primary's address) together. So if they disagree
+ * about the primary, another program (such as pgsql-cluster-manager) must have moved the primary. The addresses in the
+ * topology are then still right, but the roles are outdated. In that case, this function returns all roles as
+ * 'unknown'.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);

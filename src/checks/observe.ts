@@ -42,9 +42,9 @@ export interface NodeFacts {
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
   /**
-   * True if this `pgcm supervise` instance is down or cannot reach the cluster manager, but a switchover does not need
-   * it. This is only possible if `pgcm supervise` runs outside the database hosts. There, every instance can act for
-   * all members, so a working instance stands in for this one.
+   * When `pgcm supervise` runs outside the database hosts, every instance can act for all members. So a switchover
+   * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager,
+   * while another instance does its work.
    */
   readonly isSpare?: true;
 }
@@ -131,8 +131,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 
 /**
  * Asks each `pgcm supervise` for the state of its node. An instance that runs outside the database hosts acts for
- * several members. If such an instance can reach the cluster manager, the result has one entry for each of those
- * members, and none for the instance.
+ * several members. In the result, such an instance is replaced by one entry per member. If the instance cannot reach
+ * the cluster manager, it keeps its own entry.
  */
 async function askNodes(
   apis: readonly NodeApi[],

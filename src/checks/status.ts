@@ -95,12 +95,13 @@ export async function clusterStatus(
   };
 }
 
-/** A certificate that expires within this time is reported, because pgcm should have renewed it long ago. */
+/** `pgcm status` warns if a certificate has less than this time left. Normally, pgcm renews it much earlier. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
 function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {
   return apis.flatMap((api) => {
-    // If a `pgcm supervise` runs outside the database hosts, `nodes` lists the members instead of this process.
+    // A `pgcm supervise` that runs outside the database hosts may have no entry in `nodes`. In that case, show its
+    // endpoint as the host.
     const node = nodes.find((one) => one.api === api);
     const host = node === undefined ? api.endpoint : labelOf(node);
     const expires = api.certificateExpires?.();
@@ -133,8 +134,8 @@ function notesAbout(facts: Facts): ClusterStatus['notes'] {
 }
 
 /**
- * Whether the switchover `run` has certainly ended. It has if the failover lock is free, or if a different switchover
- * holds the lock.
+ * Returns true if the switchover with the id `run` has certainly ended: either the failover lock is free, or another
+ * switchover holds it.
  */
 function hasEnded(run: string, { lock }: Facts): boolean {
   if (lock.kind !== 'answer') return false;

@@ -50,8 +50,8 @@ export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stder
 };
 
 /**
- * Builds the list of members from the status reports that they write to etcd. Ignores the entitlement record, because
- * administrators run `pgcm adopt` when that record is lost or outdated.
+ * Builds the list of members from the status report that each member writes to etcd. Ignores the entitlement record,
+ * because administrators run `pgcm adopt` when that record is lost or outdated.
  */
 function nativeMembers(
   config: ConfigOf<'adopt'>,

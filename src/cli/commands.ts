@@ -66,7 +66,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
         '`pgcm leave` on it instead. A removed application host loses its permissions ' +
-        'in etcd, unless you run your own etcd. The certificate of the removed host stays valid, so that host can still ' +
+        'in etcd. If you run your own etcd, you must revoke these permissions yourself. ' +
+        'The certificate of the removed host stays valid, so that host can still ' +
         'read the state of the cluster.',
     ],
     statuses: usual,
@@ -86,7 +87,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   supervise: {
     summary: 'publish the address of the primary, and serve the failover API',
     about: [
-      'Runs on each Postgres node. With Patroni, supervise can run on any host. supervise gets the address of the primary from the ' +
+      'Runs on each Postgres node (with Patroni, it can run on other hosts instead). supervise gets the address of the primary from the ' +
         'cluster manager and publishes it in etcd. If supervise runs on a node without quorum, it does not change the published address.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
         'With pacemaker-agent = "pgcm", supervise performs these actions when the cluster manager requests them. In both cases, supervise ' +
@@ -117,7 +118,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'second Ctrl-C kills the command immediately. Clients then continue after the pause-expiry timeout, or as soon as you run ' +
         '`pgcm cleanup`.',
       'The pause has four phases, each with its own timeout. First, open transactions finish (pause-timeout). ' +
-        'Next, the cluster manager accepts the move (twice the value of pacemaker-timeout). Then the standby is promoted ' +
+        'Next, pgcm asks the cluster manager for the move (timeout: 2 x pacemaker-timeout). Then the standby is promoted ' +
         '(promote-timeout). Finally, PgBouncer connects to the new primary (resume-timeout). The option pause-expiry ' +
         'limits the whole pause.',
     ],
@@ -139,8 +140,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'clean up after a failover command that died',
     about: [
       'If pgcm has asked the cluster manager to move the primary, this command withdraws that request. Then it lets all paused ' +
-        'clients continue on their current server. It also deletes the pause request and the lock of the dead failover. If the cluster manager ' +
-        'might still move the primary, clients stay paused. The command prints one line for each leftover it finds.',
+        'clients continue on their current server. But if the request cannot be withdrawn, clients stay paused, because the ' +
+        'primary might still move. The command also deletes the pause request and the lock of the dead failover. It prints one line for each leftover it finds.',
       'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
         'lock expires after 10 s, and supervise cancels an abandoned move within a minute.',
       'You can run this command at any time, and repeat it. If a failover is still running, the command changes nothing ' +
@@ -186,7 +187,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'replace a lost entitlement record (the list of members that may be promoted)',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
-        "or with pgcm's own resource agent. pgcm promotes no member without a valid entitlement record in etcd. The record " +
+        "or with pgcm's own resource agent. To promote a member, pgcm needs a valid entitlement record in etcd. The record " +
         'may be missing, belong to another cluster, or be older than a record that a member has already seen. In these cases, run ' +
         '`pgcm adopt NODE` on NODE. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
@@ -194,7 +195,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'With cluster-manager = "native", run the command as the system user postgres. Standbys can continue ' +
         'to run, but make sure that no other member runs as a primary.',
       "With pgcm's own resource agent, run the command as root. All other members must be down. pgcm " +
-        'checks that the cluster manager has quorum and reports these members as stopped. pgcm also checks that no ' +
+        'checks that the cluster manager has quorum, and that it lists these members as stopped. pgcm also checks that no ' +
         'program answers on their PostgreSQL port. Start the other members once NODE is the primary. They ' +
         'will follow NODE.',
     ],
@@ -209,8 +210,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   status: {
     summary: 'show the members, the current primary, every proxy and the last failovers',
     about: [
-      'Queries etcd and every Postgres node. Shows the role, replication state and timeline of each member, and the server ' +
-        'to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
+      'Queries etcd and every Postgres node. Shows the role, replication state and timeline of each member. Shows the ' +
+        'server to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
         'shows the most recent failovers, and who holds the failover lock. ' +
         'The end of the output lists what is wrong and what could not be checked. The command changes nothing.',
     ],

@@ -26,7 +26,7 @@ export const run: Command<'create'> = async ({ config, log, signal, stdout, stde
       signal,
     );
     const changed = await disableDebianService(options);
-    if (changed !== undefined) say(`Debian's own service no longer starts this PostgreSQL (see ${changed})`);
+    if (changed !== undefined) say(`Debian's postgresql service will not start this server (see ${changed})`);
     return 0;
   } catch (error) {
     if (!hasCode(error, 'refused')) throw error;

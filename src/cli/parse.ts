@@ -21,8 +21,8 @@ export type Invocation =
 interface Words {
   readonly positionals: readonly string[];
   /**
-   * The words among `positionals` that messages must not show. They follow a password option, so they may be the rest
-   * of an unquoted password with spaces.
+   * The words among `positionals` that messages must not show. They follow a password option and may be part of the
+   * password. The shell splits a password into several words if it contains spaces and is not quoted.
    */
   readonly secrets: ReadonlySet<string>;
   readonly flags: Map<OptionName, readonly string[]>;

@@ -49,8 +49,8 @@ export function etcdOptions(
 
 /**
  * Creates the etcd client.
- * @param tls the TLS certificates. A daemon passes certificates that it reloads itself. Without this argument, the
- * files named by the options `etcd-tls-*` are read once.
+ * @param tls the TLS certificates. Daemons pass this argument, because they reload the certificates when the files
+ * change. Without this argument, the files named by the options `etcd-tls-*` are read once.
  */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
@@ -135,7 +135,7 @@ export function bouncersOf(
 
 /**
  * Loads the TLS files given in the options `api-tls-*` or `etcd-tls-*`. Returns undefined if none of these options is
- * set. The returned object is also a background task. A daemon runs this task to reload the files.
+ * set. A daemon can run the returned object as a background task, which reloads the files when they change.
  */
 export async function certificates<P extends 'api' | 'etcd'>(
   prefix: P,

@@ -54,7 +54,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
-    // When an etcd member fails, probe the primary at once. The two might share a host, and that host might be down.
+    // When an etcd member fails, probe the primary at once. The member's host may be down, and the primary may run
+    // on the same host.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
@@ -107,8 +108,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 
 /**
  * The proxy chooses which etcd member to send its requests to. It chooses again periodically, and after each route
- * change. This is the delay before each choice. The delay is needed because clients and etcd are busy right after a
- * switchover.
+ * change. The route changes in a switchover, when clients and etcd are busy. So the proxy waits for ETCD_CHOICE_DELAY
+ * before each choice.
  */
 const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
 const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;

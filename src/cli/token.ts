@@ -8,9 +8,9 @@ import type { Command } from './context.js';
 import { newToken, requireRoot, thisHost } from './setup.js';
 
 /**
- * Creates a token for `pgcm join`. When run as root, this command prints the complete `pgcm join` command line, and
- * creates the token as the system user pgcm. The service that handles join requests runs as that user, and must be able
- * to read the token.
+ * Creates a token for `pgcm join`. When root runs this command, it prints the complete `pgcm join` command line.
+ * To create the token, the command runs itself again as the system user pgcm. The service that handles join requests
+ * runs as that user, and must be able to read the token.
  */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;

@@ -48,8 +48,9 @@ export async function useFiles(
 }
 
 /**
- * Whether pgcm uses the password file (option `file`) instead of the password itself (option `direct`). If both options
- * are set, flags override environment variables, and environment variables override the configuration file.
+ * Two options can provide the same password: `file` names a password file, and `direct` contains the password. Returns
+ * true if pgcm uses `file`. If both are set, pgcm uses the option whose source has the higher priority. From highest to
+ * lowest, the sources are: flag, environment variable, configuration file.
  */
 function winsOver({ values, origins: from }: Draft, file: OptionName, direct: OptionName): boolean {
   return values[direct] === '' || rank(from.get(file)) > rank(from.get(direct));

@@ -49,7 +49,7 @@ export function size(): Kind<number> {
   );
 }
 
-/** Builds an option type whose values are strings in TOML. `more` overrides individual properties of this type. */
+/** Builds an option type whose values are strings in TOML. Properties given in `more` replace the defaults. */
 function textKind<T>(
   label: string,
   read: (text: string) => Reading<T>,
@@ -143,8 +143,8 @@ export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Millisec
   return textKind('DURATION', read, formatDuration, {
     readToml: (value) => {
       if (typeof value === 'string') return read(value);
-      // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. The administrator
-      // probably means seconds, so pgcm refuses a number without a unit.
+      // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. But the
+      // administrator probably means seconds. pgcm refuses such a number instead of guessing the unit.
       if (typeof value === 'number') return wrong(`${value} has no unit, did you mean "${value}s"?`);
       return wrong(`expected a duration between quotes, found ${typeName(value)}`);
     },

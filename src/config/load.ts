@@ -34,8 +34,8 @@ export class UsageError extends PgcmError {
 
 export interface LoadRequest {
   /**
-   * loadConfig loads the options of this command. `pgcm show-config` passes undefined. With undefined, loadConfig
-   * accepts the options of all commands, and does not read the password files.
+   * The command whose options are loaded, or undefined for `pgcm show-config`. If it is undefined, loadConfig accepts
+   * the options of all commands, and does not read the password files.
    */
   readonly command: CommandName | undefined;
   readonly flags: Flags;

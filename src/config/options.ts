@@ -56,8 +56,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly kind: Kind<T>;
   readonly default: T;
   /**
-   * The option to copy the value from, if the administrator did not set a value. A value of 0 is not copied: in that
-   * case, `default` applies.
+   * The option to copy the value from, if the administrator did not set a value. If the other option is 0, `default`
+   * applies instead.
    */
   readonly follows?: string;
   readonly commands: readonly C[];
@@ -65,9 +65,9 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly explain: string;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
-  /** Only for a password-file option: the name of the password option. Its value is the first line of the file. */
+  /** Only for a password-file option: the name of the password option that receives the file's first line. */
   readonly secretFor?: string;
-  /** Only for secrets: pgcm's own instructions pass this secret as a flag, so the flag causes no warning. */
+  /** Turns off the warning about a secret in a flag. Set this if pgcm itself tells users to use the flag. */
   readonly usuallyAsFlag?: true;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;
@@ -122,7 +122,9 @@ export const options = {
     kind: choice('auto', 'logfmt', 'json'),
     default: 'auto',
     commands: commandNames,
-    explain: 'The format of log lines on stderr. auto: logfmt on a terminal, otherwise JSON.',
+    explain:
+      'The format of log lines on stderr. With "auto", pgcm writes logfmt if stderr is a terminal, and ' +
+      'JSON otherwise.',
   }),
 
   // Installation
@@ -222,8 +224,8 @@ export const options = {
     default: '/master',
     commands: usingEtcd,
     explain:
-      'The key in etcd that holds the IP address of the primary. The lock that prevents concurrent ' +
-      'switchovers uses this key as its prefix.',
+      'The key in etcd that holds the IP address of the primary. The switchover lock, which allows only ' +
+      'one switchover at a time, is stored under the prefix KEY/.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
@@ -275,8 +277,8 @@ export const options = {
     default: ['/var/run/postgresql'],
     commands: daemons,
     explain:
-      'unix_socket_dir of PgBouncer. For several PgBouncers, give one folder for all ports, or one ' +
-      'folder for each port, in the order of pgbouncer-port.',
+      'unix_socket_dir of PgBouncer. If this host runs several PgBouncers with different folders, list ' +
+      'one folder for each port in pgbouncer-port, in the same order.',
   }),
   'pgbouncer-port': option({
     kind: list(port()),
@@ -317,9 +319,10 @@ export const options = {
       'The maximum lag of a standby that serves read-only clients. The lag is the WAL that the standby ' +
       'has not flushed yet. In configuration templates, the variable Replicas lists the standbys within ' +
       'this limit. A standby that exceeds the limit is removed from Replicas until its lag drops to half ' +
-      'of the limit. pgcm publishes a lag below 1 MB as 0, and rounds a larger lag up to a power of two. ' +
-      'The HTTP health checks for standbys (served by pgcm supervise) apply the same limit to the replay ' +
-      'lag. To override the limit for one health check, add ?lag= to its URL.',
+      'of the limit. For Replicas, a lag below 1 MB counts as 0, and a larger lag is rounded up to a ' +
+      'power of two. pgcm supervise also uses this limit in its HTTP health checks for standbys. These ' +
+      'checks measure the replay lag, not the flush lag. To override the limit for one health check, add ' +
+      '?lag= to its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
@@ -410,9 +413,9 @@ export const options = {
     default: [],
     commands: ['supervise'],
     explain:
-      'Only with api-tls-*: the client certificates that have full access to the failover API. For each ' +
-      'certificate, list its common name, or a host name or address for which the certificate is valid. ' +
-      'The value * allows every certificate signed by api-tls-ca.',
+      'Only with api-tls-*: the client certificates that have full access to the failover API. Identify ' +
+      'each certificate by its common name. You can also use a host name or address for which the ' +
+      'certificate is valid. The value * allows every certificate signed by api-tls-ca.',
   }),
   'api-readers': option({
     kind: list(text({ empty: 'refused' }, 'NAME'), { distinct: true, empty: 'allowed' }),
@@ -448,9 +451,9 @@ export const options = {
     default: 'stock',
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. "stock" means ' +
-      'ocf:heartbeat:pgsql. "pgcm" means ocf:pgcm:postgresql. With "pgcm", pgcm supervise runs PostgreSQL ' +
-      '(docs/agent.md).',
+      'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. Use "stock" for ' +
+      'ocf:heartbeat:pgsql, or "pgcm" for ocf:pgcm:postgresql. With ocf:pgcm:postgresql, PostgreSQL is ' +
+      'run by pgcm supervise (docs/agent.md).',
   }),
   'agent-socket': option({
     kind: path('refused'),
@@ -482,9 +485,9 @@ export const options = {
     default: 500,
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "native": how long the host of the primary may be silent. After this ' +
-      'time, the host counts as lost, and pgcm promotes a standby. If the host was in fact still running, ' +
-      'clients wait for a moment, but no commit is lost.',
+      'Only with cluster-manager = "native": how long pgcm waits for the host of the primary to answer a ' +
+      'TCP connection attempt. After this time, the host counts as lost, and pgcm promotes a standby. ' +
+      'A false alarm loses no commit, but makes clients wait for a moment.',
   }),
   'hang-timeout': option({
     kind: duration(),
@@ -501,8 +504,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long a primary keeps running when etcd does not answer. ' +
-      'Meanwhile, its clients might read stale data. After this time, pgcm stops the primary, unless every ' +
-      'promotable standby still streams from it.',
+      'Meanwhile, its clients might read stale data. After this time, pgcm stops the primary if any ' +
+      'promotable standby is not streaming from it. That standby might already be the new primary.',
   }),
   'patroni-urls': option({
     kind: list(patroniUrl(), { distinct: true, empty: 'allowed' }),
@@ -601,7 +604,8 @@ export const options = {
     kind: path('refused'),
     default: '/var/run/postgresql',
     commands: ['supervise', 'create', 'adopt'],
-    explain: 'The socket folder of the local PostgreSQL. To connect over TCP, give a host name instead.',
+    explain:
+      'The socket folder of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
@@ -665,9 +669,9 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only if pgcm runs PostgreSQL: the number of standbys that must confirm each commit. If fewer ' +
-      'standbys are available, commits wait only for the available standbys. A standby that confirms each ' +
-      'commit may be promoted, because it has every acknowledged commit. If such a standby fails, another ' +
-      'standby takes its place.',
+      'standbys are available, commits wait only for the available standbys. These synchronous standbys ' +
+      'have every acknowledged commit, so pgcm may promote them. If one of them fails, another standby ' +
+      'takes its place.',
   }),
   'sync-mode': option({
     kind: choice('async', 'strict'),
@@ -685,8 +689,8 @@ export const options = {
     explain:
       'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
       'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
-      'reports. In that case, pgcm supervise needs the directory only to check pg_control before an old ' +
-      'primary rejoins.',
+      'reports. pgcm supervise then only reads pg_control from the directory, to check whether an old ' +
+      'primary can rejoin as a standby.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -699,9 +703,9 @@ export const options = {
     default: '/var/lib/pgcm',
     commands: ['supervise', 'create', 'adopt'],
     explain:
-      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, this ' +
-      'member stores there the newest entitlement record (the list of members that may be promoted) that ' +
-      'it has seen. The folder must survive a reboot, and must be outside the data directory.',
+      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, the folder ' +
+      "holds this member's latest copy of the entitlement record (the list of members that may be " +
+      'promoted). The folder must survive a reboot, and must be outside the data directory.',
   }),
 
   // Setting up and maintaining a cluster
@@ -710,9 +714,10 @@ export const options = {
     default: '',
     commands: ['adopt', 'remove'],
     explain:
-      'For pgcm adopt: the name of the node on which you run the command. After pgcm adopt, only this ' +
-      'node may be promoted. For pgcm remove: the name of the lost host that you want to remove from the ' +
-      'cluster. Pass the name as a positional argument: pgcm adopt NODE.',
+      'For pgcm adopt: the name of the node on which you run the command. The command creates a new ' +
+      'entitlement record, in which only this node may be promoted. For pgcm remove: the name of the lost ' +
+      'host that you want to remove from the cluster. Pass the name as a positional argument: pgcm adopt ' +
+      'NODE.',
   }),
   'cluster-tool': option({
     kind: choice('crm', 'pcs'),
@@ -736,8 +741,8 @@ export const options = {
     commands: native,
     explain:
       'The path of postgresql.conf, if this file is outside of the data directory. If not set, PostgreSQL ' +
-      'uses the postgresql.conf in the data directory. When pgcm runs pg_basebackup or pg_rewind, pgcm ' +
-      'preserves that file.',
+      'uses the postgresql.conf in the data directory. pg_basebackup and pg_rewind overwrite the files in ' +
+      'that directory, so pgcm saves postgresql.conf first and restores it afterwards.',
   }),
   'postgres-log-file': option({
     kind: path('allowed'),
@@ -793,10 +798,10 @@ export const options = {
     default: 120_000,
     commands: ['cluster-config'],
     explain:
-      'How long Pacemaker waits for the start action of the resource agent. The agent itself ends this ' +
-      'action after at most 20 s, even if the member is still copying data from the primary. Pacemaker ' +
-      'does not promote a member while a start action is running. If there is no primary, a slow start ' +
-      'therefore keeps clients waiting.',
+      'How long Pacemaker waits for the start action of the resource agent. Even with a longer timeout, ' +
+      'the start action returns after at most 20 s. The member may then still be copying data from the ' +
+      'primary. Pacemaker does not promote a member while a start action is running. If there is no ' +
+      'primary, a slow start therefore keeps clients waiting.',
   }),
   'no-fencing': option({
     kind: boolean(),
@@ -832,9 +837,8 @@ export const options = {
     explain:
       'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy ' +
       'only begins a login, and does not complete it. Then the proxy cannot tell whether the primary ' +
-      'accepts writes. This matters if pgcm failover dies during a pause. With probe-user, the proxy ends ' +
-      'the pause early if the primary accepts writes. Without probe-user, clients wait until ' +
-      'pause-expiry.',
+      'accepts writes. So if pgcm failover dies during a pause, clients wait until pause-expiry has ' +
+      'elapsed. With probe-user, the proxy can end such a pause earlier, once the primary accepts writes.',
   }),
   'probe-database': option({
     kind: text({ empty: 'refused' }),
@@ -867,8 +871,9 @@ export const options = {
     commands: ['proxy'],
     explain:
       'Keeps the connection of probe-user open between checks, so that the proxy notices immediately when ' +
-      'the primary dies. Clients that reconnect then wait in PgBouncer, instead of getting a second ' +
-      'error. The open connection of each proxy counts towards max_connections on the primary.',
+      'the primary dies. A client that loses its connection in the crash can then reconnect and wait in ' +
+      'PgBouncer, instead of getting another error. The open connection of each proxy counts towards ' +
+      'max_connections on the primary.',
   }),
   'hold-timeout': option({
     kind: durationOr('auto'),
@@ -902,9 +907,10 @@ export const options = {
     commands: ['failover', 'cleanup', 'status'],
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
-      'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. Clients ' +
-      'that use the PgBouncer on that node are paused only if pgcm proxy runs there. With cluster-manager ' +
-      '= "native", you need not set this option, because pgcm uses the list of members in etcd.',
+      'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
+      'switchover can then pause the PgBouncer on that node only if the node runs pgcm proxy. With ' +
+      'cluster-manager = "native", you need not set this option, because pgcm uses the list of members in ' +
+      'etcd.',
   }),
   'health-check-timeout': option({
     kind: duration(),
@@ -938,8 +944,8 @@ export const options = {
       'The longest time that a switchover can keep clients paused. After this time, the pause ends, even ' +
       'if the failover command has died. If there is still no new primary, statements fail. Keep the ' +
       "value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
-      'Otherwise, clients can get errors before the pause ends. 0 means no limit, and needs ' +
-      'allow-endless-pause.',
+      'Otherwise, clients can get errors before the pause ends. The value 0 removes the limit, and is ' +
+      'accepted only together with allow-endless-pause.',
   }),
   'allow-endless-pause': option({
     kind: boolean(),
@@ -947,8 +953,8 @@ export const options = {
     commands: ['failover'],
     explain:
       'Allows pause-expiry = 0. If the failover command dies during such a pause, clients wait until ' +
-      'somebody resumes every PgBouncer by hand. There is one exception: a PgBouncer that is not managed by ' +
-      'pgcm proxy is resumed after an hour.',
+      'somebody resumes every PgBouncer by hand. Exception: on a node without pgcm proxy, pgcm supervise ' +
+      'resumes PgBouncer after an hour.',
   }),
   'promote-timeout': option({
     kind: duration(),
@@ -1057,8 +1063,8 @@ export const options = {
     explain:
       'Whether the URI connects to the primary or to a standby (replica). If no standby answers, ' +
       'connections with a replica URI fail by default. With replica-fallback = "primary", these ' +
-      'connections go to the primary instead. libpq finds the right member through target_session_attrs, ' +
-      'which is part of the URI.',
+      'connections go to the primary instead. The URI contains the parameter target_session_attrs, which ' +
+      'tells libpq what kind of member to choose.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),
@@ -1084,7 +1090,7 @@ export const options = {
     commands: ['failover', 'cleanup'],
     explain:
       'How long each PgBouncer may take to switch to the new primary and let its clients continue. If a ' +
-      'PgBouncer takes longer, its clients wait until pause-expiry.',
+      'PgBouncer takes longer, its clients wait until pause-expiry has elapsed.',
   }),
   'pacemaker-timeout': option({
     kind: duration(),
@@ -1104,9 +1110,9 @@ export const options = {
     onlyInFile: true,
     explain:
       'Configuration files of other programs that also need the address of the primary, for example ' +
-      'HAProxy. Each [[output]] block in the TOML file has a template, a target file, a command that ' +
-      'checks the generated file, and a command that reloads the program. docs/outputs.md describes the ' +
-      'keys.',
+      'HAProxy. pgcm generates one file from a template for each [[output]] block in the TOML file. A ' +
+      'block can also name commands that check the file and reload the program. See docs/outputs.md for ' +
+      'details.',
   }),
 } as const;
 

@@ -3,8 +3,8 @@ import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
 
 /**
- * A consistency check on one or more options. The check runs only if the current command supports all of these
- * options, and each of their values is valid on its own.
+ * A consistency check on the options listed in `between`. The check is skipped if the current command does not use one
+ * of these options, or if one of them has an invalid value.
  */
 interface Relation {
   readonly between: readonly OptionName[];
@@ -27,7 +27,7 @@ const needs = (given: OptionName, ...others: readonly OptionName[]): Relation =>
 
 /** The choices for protecting the failover API. An error message shows them, ready to copy into the config file. */
 const protections = `
-    # 1. a token (openssl rand -hex 32): copy the file to every Postgres node, and wherever pgcm failover runs
+    # 1. a token file: fill it with openssl rand -hex 32, and copy it to every host that runs Postgres or pgcm failover
     api-token-file = "/etc/pgcm/api-token"
     # 2. or certificates
     api-tls-ca = "/etc/pgcm/ca.crt"
@@ -104,7 +104,8 @@ export const relations: readonly Relation[] = [
       const file = config['pgbouncer-config-file'];
       const same = config.output.find((output) => output.file === file);
       return (
-        same && `the [[output]] block ${same.name} must not write ${file}: this is pgbouncer-config-file`
+        same &&
+        `the [[output]] block ${same.name} must not write ${file}: the option pgbouncer-config-file names the same file`
       );
     },
   },
@@ -169,8 +170,8 @@ export const relations: readonly Relation[] = [
     onlyToRun: true,
     check: (config) =>
       config['api-tls-ca'] !== '' && config['api-operators'].length === 0
-        ? 'api-operators is empty, so nobody may run a failover. List the hosts that run pgcm failover or cleanup, each ' +
-          'by the name in its certificate: api-operators = ["dba01"]. Or allow every certificate signed by api-tls-ca: ' +
+        ? 'api-operators is empty, so nobody may run a failover. List the hosts that run pgcm failover or pgcm cleanup. ' +
+          'Use the names in their certificates: api-operators = ["dba01"]. Or allow every certificate signed by api-tls-ca: ' +
           'api-operators = ["*"]'
         : undefined,
   },

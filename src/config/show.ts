@@ -12,8 +12,8 @@ const COMMENT_WIDTH = 98;
  * - passwords, because their value is not shown;
  * - config-file;
  * - obsolete options that are not set;
- * - unset options whose default is the value of another option. For example, promote-timeout is commented out so that
- *   it still changes when you edit pause-expiry in the file.
+ * - unset options whose default is the value of another option. For example, promote-timeout defaults to
+ *   pause-expiry. If the file set promote-timeout, it would no longer follow a change of pause-expiry.
  */
 export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins'>): string {
   return optionNames

@@ -40,7 +40,7 @@ export type Flags = ReadonlyMap<OptionName, readonly string[]>;
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** @param command undefined for show-config, which accepts the flags of all commands */
+/** @param command the running command. For show-config, pass undefined: it accepts the flags of all commands. */
 export function fromFlags(flags: Flags, command: CommandName | undefined): Source {
   const candidates: Candidate[] = [];
   const problems: string[] = [];

@@ -7,8 +7,8 @@ export type Address = string & { readonly __brand: 'Address' };
 const MAX_LENGTH = 45;
 
 /**
- * Parses an IP address received from another program, for example the primary's address in etcd. pgcm writes the
- * result to configuration files. So this function accepts only one usable address, and refuses any other text.
+ * Parses an IP address received from another program, for example the primary's address in etcd. pgcm writes the result
+ * to configuration files. So the text must be a single address that a client can connect to, and nothing else.
  *
  * @throws PgcmError `bad-address`
  */
@@ -27,8 +27,8 @@ export function isLoopback(hostPort: string): boolean {
 
 /**
  * Whether a connection from `address` comes from the host with the address `expected`. All loopback addresses count as
- * the same host. This is for test clusters on one machine, where the kernel may pick any loopback address as the
- * source address.
+ * the same host. Test clusters on one machine need this rule, because the kernel may pick any loopback address as a
+ * connection's source.
  */
 export function isSameHost(address: string | undefined, expected: string): boolean {
   const isLocal = (one: string | undefined): boolean => one?.startsWith('127.') === true || one === '::1';

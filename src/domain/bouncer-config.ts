@@ -18,7 +18,8 @@ export interface WrittenConfig {
   readonly outcome: 'written' | 'unchanged';
   readonly leads: PrimaryDatabases;
   /**
-   * Set only if the current template is invalid: the reason why. In that case, pgcm has used the last valid template.
+   * Why the current template is invalid, or undefined if it is valid. If it is invalid, pgcm has used the last valid
+   * template instead.
    */
   readonly staleTemplate: string | undefined;
 }
@@ -29,9 +30,9 @@ export interface BouncerConfig {
   readonly name: string;
 
   /**
-   * The databases that a switchover must pause, because they point to the primary. A database for standbys can also
-   * point to the primary, for example while no standby is healthy. During that time, the list includes it. The value is
-   * `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
+   * The databases that a switchover must pause, because they point to the primary. A database that normally points to
+   * the standbys is included only while it points to the primary, for example because no standby is healthy. The value
+   * is `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
    */
   readonly follows: PauseScope;
 

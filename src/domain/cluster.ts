@@ -9,8 +9,8 @@ import type { Milliseconds } from './time.js';
 export type Role = 'primary' | 'standby' | 'stopped' | 'unknown';
 
 /**
- * Whether commits wait for this standby. A `sync` standby normally has every acknowledged commit. With quorum commit,
- * it might lack the newest commits.
+ * Whether commits wait for this standby. A `sync` standby normally has every acknowledged commit. The exception is
+ * quorum commit (`ANY n`): a commit waits for only some of the `sync` standbys, so the others may lag.
  */
 export type SyncState = 'sync' | 'potential' | 'async' | 'unknown';
 
@@ -80,16 +80,18 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. During a promotion, it can
- * poll less often, which leaves more CPU time for PostgreSQL. While clients wait for the new primary, it can poll more
- * often.
+ * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. Such a manager can poll
+ * less often during a promotion, to leave more CPU time for PostgreSQL. It can also poll more often while clients wait
+ * for the new primary.
  */
 export type ClusterHint =
-  /** PostgreSQL on this host is about to be promoted. When that happens, pgcm will need a recent ClusterView. */
+  /**
+   * PostgreSQL on this host is about to be promoted. Right after the promotion, pgcm will need a recent ClusterView.
+   */
   | 'promotion-expected'
   /** The primary is about to move. Polls can wait, because pgcm learns the result from PostgreSQL and etcd. */
   | 'move-expected'
-  /** Clients are waiting. They continue once pgcm has read a new ClusterView and published the primary's address. */
+  /** Clients are waiting for the primary's address. pgcm needs a new ClusterView before it can publish the address. */
   | 'clients-wait'
   /** The new state of the cluster has been published in etcd, so fast polling is no longer needed. */
   | 'published'
@@ -123,7 +125,10 @@ export interface ClusterManager {
 
   hint(hint: ClusterHint): void;
 
-  /** Gets a view, and lists everything that would prevent a switchover now. @throws PgcmError like `look` */
+  /**
+   * Gets a view, and lists everything that would prevent a switchover now.
+   * @throws the same errors as `look()`
+   */
   inspect(signal: AbortSignal): Promise<ManagerInspection>;
 
   /**
@@ -136,8 +141,8 @@ export interface ClusterManager {
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
    * that an administrator made by hand are left alone. The cluster manager may be unable to withdraw the request, or
-   * may already be acting on it. In both cases, the call waits until the request can no longer trigger a shutdown of
-   * the primary.
+   * may already be acting on it. In both cases, this method waits. It returns when there is no more risk that the
+   * request shuts down the primary.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
@@ -192,11 +197,14 @@ export interface RemoteMembers {
 
   /**
    * Returns the current state of this member, never a cached one. Fast enough to be called many times a second.
-   * @throws PgcmError like `look`
+   * @throws the same errors as `ClusterManager.look()`
    */
   probe(member: string, signal: AbortSignal): Promise<Probe>;
 
-  /** What the cluster manager reports about the PostgreSQL of this member. @throws PgcmError like `look` */
+  /**
+   * What the cluster manager reports about the PostgreSQL of this member.
+   * @throws the same errors as `ClusterManager.look()`
+   */
   inspect(member: string, signal: AbortSignal): Promise<RemotePostgres>;
 }
 

@@ -22,15 +22,16 @@ export interface Situation {
 }
 
 /**
- * The next change to the list of members that may be promoted. "The record" is this list in etcd. "The setting" is
- * synchronous_standby_names. At every moment, each member in the record must have all acknowledged commits. So the
- * order of the steps matters:
+ * The next change to the entitlement record, which lists in etcd the members that may be promoted. At every moment,
+ * each member in the record must have all acknowledged commits. So each kind of plan has a fixed order of steps:
  *
- *     keep    nothing to change
- *     shrink  remove standbys: change the record first, then the setting
- *     grow    add standbys: make all commits wait, prove that the new standbys have every commit, change the record,
- *             then the setting
- *     settle  the setting does not match the record: write the record again, then the setting
+ *     keep    Changes nothing.
+ *     shrink  Removes standbys, first from the record, and then from synchronous_standby_names.
+ *     grow    Adds standbys:
+ *             1. Make all commits wait.
+ *             2. Prove that the new standbys have every commit.
+ *             3. Add the new standbys to the record, and then to synchronous_standby_names.
+ *     settle  Corrects synchronous_standby_names if it does not match the record. Writes the record again first.
  *
  * The `standbys` field lists the standbys that will be entitled after the change.
  */

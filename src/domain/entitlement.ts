@@ -83,8 +83,8 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 
 /**
  * The result of a write. `in-doubt` means that etcd may have applied the write, or may still apply it later. So even if
- * a read still shows the old record, the write may yet succeed. This possibility ends once another write has changed
- * the revision of the record.
+ * a read still shows the old record, the write may yet succeed. But once another write has changed the record's
+ * revision, etcd can no longer apply the in-doubt write.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -113,7 +113,8 @@ export interface EntitlementStore {
 
   /**
    * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the topology (the
-   * published state of all members) from etcd. The old topology may refer to data that the new primary lacks.
+   * published state of all members) from etcd. The old topology may show a timeline that the new primary never had.
+   * If that timeline were higher than the new primary's, pgcm would refuse to publish the new topology.
    */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }

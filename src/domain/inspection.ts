@@ -50,8 +50,8 @@ export interface PostgresInspection {
   /** The oldest first. */
   readonly transactions: readonly OpenTransaction[];
   /**
-   * Why pgcm cannot log in to this PostgreSQL. If this reason is set, `transactions` is empty, and a switchover skips
-   * its CHECKPOINT.
+   * Why pgcm cannot log in to this PostgreSQL. If this reason is set, `transactions` is empty, and a switchover runs no
+   * CHECKPOINT on this server.
    */
   readonly withoutRole?: string | undefined;
   /** Roughly how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */

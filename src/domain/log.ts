@@ -17,8 +17,8 @@ export interface Log {
 const [DEFAULT_MANAGER_NAME = ''] = events.clusterManagerError.split('.');
 
 /**
- * Wraps `log`. In event names such as `clients.<manager>.migrate`, the wrapper fills in the name of the cluster manager
- * in use.
+ * Returns a log that puts the name of the current cluster manager into event names. For example, a native cluster logs
+ * the event `clusterManagerError` as `native.error`.
  */
 export function managerLog(log: Log, manager: () => string | undefined): Log {
   const named = (event: EventName): EventName =>

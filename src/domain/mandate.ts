@@ -24,8 +24,10 @@ export type OnBehalfOf = Mandate | 'unnamed-run' | undefined;
 /** Checks in etcd whether a request is allowed now. */
 export interface MandateCheck {
   /**
-   * Accepts a mandate if its switchover holds the failover lock. Accepts `unnamed-run` if pgsql-cluster-manager holds
-   * the lock. Accepts any other sender unless a pgcm switchover holds the lock.
+   * Whether the request is accepted depends on `whom`:
+   * - A mandate is accepted if its switchover holds the failover lock.
+   * - `unnamed-run` is accepted if pgsql-cluster-manager holds the lock.
+   * - `undefined` is accepted if the lock is free, or if pgsql-cluster-manager holds it.
    * @throws PgcmError with the code `lock-lost` if the request is refused (the message names the lock holder's host).
    * If etcd does not answer, the code is `unavailable` or `timed-out`.
    */

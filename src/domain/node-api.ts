@@ -63,7 +63,10 @@ export type RejoinOutcome =
   /** The old primary did not become a standby: its data may have diverged, or it still runs as a primary. */
   | { readonly kind: 'refused'; readonly why: string; readonly commands: readonly string[] };
 
-/** The failover API, which `pgcm supervise` serves. A `mandate` identifies the switchover that makes the call. */
+/**
+ * The failover API, which `pgcm supervise` serves. In each method, the parameter `mandate` says which switchover is
+ * calling.
+ */
 export interface NodeService {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
@@ -115,8 +118,8 @@ export interface NodeApi {
   /** The expiry date of the node's TLS certificate. Undefined without TLS, or before the first answer. */
   readonly certificateExpires?: () => Date | undefined;
   /**
-   * True if more than one `pgcm supervise` can handle requests for this member. If one does not answer, pgcm asks the
-   * next one.
+   * True if more than one `pgcm supervise` can handle requests for this member. If one of these processes does not
+   * answer, pgcm tries another.
    */
   readonly isShared?: true;
   healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;

@@ -16,7 +16,7 @@ export function refusalToPublish(
   if (published === undefined) return undefined;
   const [identifier, other] = [BigInt(next.systemIdentifier), BigInt(published.systemIdentifier)];
   if (identifier < other) {
-    return `the published topology belongs to a newer cluster: its system identifier is ${other}, but this cluster has ${identifier}`;
+    return `the published topology belongs to a newer cluster (system identifier ${other}), not to this cluster (system identifier ${identifier})`;
   }
   if (identifier > other) return undefined;
   if (next.timeline < published.timeline) {

@@ -30,8 +30,8 @@ export interface Walsender {
    */
   readonly place: number;
   /**
-   * How far the walsender has sent WAL. A standby on an older timeline only receives WAL up to the point where that
-   * timeline ended.
+   * How far the walsender has sent WAL. While the standby is on an older timeline, this position cannot pass the end of
+   * that timeline.
    */
   readonly sent: bigint | undefined;
   /**
@@ -45,14 +45,14 @@ export interface Walsender {
 
 /**
  * Whether the standby reports WAL that this primary has never sent. This happens after a failover if the standby got
- * further on the old timeline than this primary did. Until pg_rewind repairs the standby, it keeps reconnecting, each
- * time for a few milliseconds. The primary trusts the WAL position that the standby reports. So the primary could
- * acknowledge commits that the standby does not have.
+ * further on the old timeline than this primary did. Such a standby keeps reconnecting until pg_rewind repairs it.
+ * Each connection lasts only a few milliseconds. But in that time, the standby reports its WAL position, which is too
+ * high. The primary trusts this position, so it could acknowledge commits that the standby does not have.
  */
 export function hasDiverged({ state, sent, flushed }: Walsender): boolean {
   // On a new connection, this primary first resends WAL that the standby already has. During this time, even a healthy
-  // standby reports a higher position than `sent`. This is not mistaken for divergence, because the state is not
-  // `streaming` yet.
+  // standby reports a higher position than `sent`. But the walsender's state is not `streaming` yet, so this function
+  // returns false.
   return state === 'streaming' && flushed !== undefined && flushed > (sent ?? 0n);
 }
 

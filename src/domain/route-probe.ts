@@ -22,7 +22,8 @@ export interface RouteProbe {
 export type ProbeFinding =
   | { readonly kind: 'writes' }
   /**
-   * `trouble` says why the write check was inconclusive. It is undefined for probes that have no write check.
+   * `trouble` says why the probe could not find out whether PostgreSQL accepts writes. If the probe only tests the
+   * login, `trouble` is undefined.
    */
   | { readonly kind: 'accepts'; readonly trouble?: string }
   | { readonly kind: 'read-only' | 'rejects' | 'gone' | 'silent'; readonly why: string };

@@ -21,8 +21,8 @@ export interface ViewedMember {
 /** All values that templates can use. */
 export interface RouteView {
   /**
-   * The address of the primary, from the route key in etcd. This address counts even if the member list in etcd shows a
-   * different primary.
+   * The address of the primary, from the route key in etcd. Templates get this address even if the member list in etcd
+   * shows a different primary.
    */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;

@@ -18,8 +18,8 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. The method `start` refuses to use this
- *   data. `isIntact` is true if `rewind` could not repair the data and left it untouched. The untouched data might
- *   still hold changes that no other member has.
+ *   data. `isIntact` is true if `rewind` gave up before it overwrote any data. The data might then still hold changes
+ *   that no other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
@@ -44,9 +44,9 @@ export type Comparison =
   /** The primary has all changes that this member has. So this member can stream from the primary. */
   | { readonly kind: 'fits' }
   /**
-   * This member cannot stream from the primary. Without `needsCopy`, this member has WAL that the primary never had.
-   * `rewind` might repair the data, and otherwise `copy` replaces it. With `needsCopy`, the primary has removed WAL
-   * that this member still needs. Then only `copy` helps.
+   * This member cannot stream from the primary, for one of two reasons:
+   * - This member has WAL that the primary never had. Try `rewind`. If it cannot repair the data, use `copy`.
+   * - The primary has removed WAL that this member still needs. Only `copy` helps, so `needsCopy` is set.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
   /** pgcm could not compare the data, for example because the primary did not answer. */

@@ -51,7 +51,7 @@ export interface RouteStore {
    * running.
    *
    * @param written a function that returns the revision of the caller's last `publish`, if any. A restore of etcd can
-   * undo that write. With this revision, `follow` detects the restore even if the watch never saw the write.
+   * undo that write before the watch has seen it. `follow` needs the revision to detect such a restore.
    */
   follow(
     onReading: (reading: RouteReading) => void,
@@ -92,8 +92,8 @@ export interface HeldLock {
   readonly revision: Revision;
   /**
    * If the lock is lost, this signal is aborted with a `lock-lost` error. That happens before another process can
-   * acquire the lock. Read `lost` again before each action that needs the lock, because its getter checks whether the
-   * lock's etcd lease has expired.
+   * acquire the lock. `lost` is a getter: every access checks whether the lock's etcd lease has expired. So access
+   * `lost` before each action that needs the lock, instead of keeping the signal in a variable.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
@@ -113,8 +113,8 @@ export interface LockView {
   /** Who holds the lock now. A linearizable read. */
   owner(signal: AbortSignal): Promise<FoundLock | undefined>;
   /**
-   * Deletes the lock if its holder is dead. A live holder renews the lock's etcd lease within half of the lease's TTL
-   * (5 s for a lock taken by pgcm). So this call waits that long for a renewal.
+   * Deletes the lock if its holder is dead. The holder counts as dead if it does not renew the lock's etcd lease within
+   * half of the lease's TTL. pgcm uses a TTL of 10 s, so this call waits 5 s for a renewal.
    * @returns `alive` if the lease was renewed; the lock is then left in place
    * @throws PgcmError if the signal was aborted before the result was known
    */
@@ -122,8 +122,8 @@ export interface LockView {
 }
 
 /**
- * The pause request, with which a switchover asks all proxies to pause their clients. etcd deletes the request together
- * with the failover lock.
+ * The pause request, with which a switchover asks all proxies to pause their clients. The request has the same etcd
+ * lease as the failover lock. When the lease ends, etcd deletes both.
  */
 export interface PauseRequests {
   /** A linearizable read. @throws PgcmError `invalid-answer` if the pause request in etcd is invalid */

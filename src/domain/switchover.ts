@@ -23,9 +23,9 @@ export interface PauseRequest {
    */
   readonly release: Revision | undefined;
   /**
-   * An etcd revision that lets clients continue early, before phase `release`. They continue as soon as PgBouncer uses
-   * a route with this revision or a later one. Undefined if the route might point to the new primary before that server
-   * accepts writes. Clients then wait for phase `release`.
+   * Lets clients continue early, still in phase `pause`. They continue as soon as PgBouncer uses a route with this etcd
+   * revision or a later one. That is safe only in clusters where the new primary accepts writes before its route is
+   * published. In other clusters, this field is undefined, and clients wait for phase `release`.
    */
   readonly next: Revision | undefined;
   /** The time limit for the pause. Each proxy starts its timer when it first sees the `id` of this request. */
@@ -69,7 +69,7 @@ export interface ProxyState {
   readonly error: string;
 }
 
-/** A proxy that has registered in etcd at least once. The proxy might have been removed since then. */
+/** A proxy that has registered in etcd at least once. It may no longer be running. */
 export interface SeenProxy {
   readonly id: string;
   readonly host: string;
@@ -174,8 +174,8 @@ export interface SwitchoverPlan {
   /** All other findings. */
   readonly findings: readonly Finding[];
   /**
-   * How long clients would be paused, estimated from earlier switchovers. Undefined if no earlier switchover paused and
-   * released its clients without an error.
+   * How long clients would be paused, estimated from earlier switchovers. The estimate uses only switchovers that
+   * paused and released their clients without an error. Undefined if there is no such switchover.
    */
   readonly expected: ExpectedPause | undefined;
 }

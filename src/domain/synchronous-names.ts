@@ -36,7 +36,10 @@ export function barrierAround(standbys: Iterable<string>): string {
   return `FIRST ${UNREACHABLE_QUORUM} (${all.join(', ')})`;
 }
 
-/** Whether a walsender with this sync_priority uses a barrier. If so, its standby cannot confirm any commit. */
+/**
+ * Whether a walsender with this sync_priority uses a barrier. If so, confirmations from its standby do not release any
+ * waiting commit.
+ */
 export function followsBarrier(place: number): boolean {
   return place > DUMMY_COUNT;
 }

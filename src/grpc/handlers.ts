@@ -181,7 +181,8 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
 }
 
 /**
- * Returns the service for the member that the call's metadata names, or `node` if the metadata names no member.
+ * Returns the service that handles a call. If the call's metadata contains a member name, this is the service for that
+ * member. Otherwise, it is `node`.
  * @throws PgcmError `unsupported` if that service does not exist or does not implement `method`
  */
 function serviceWith<M extends Exclude<keyof NodeService, 'on'>>(

@@ -39,7 +39,10 @@ function optional<T extends z.ZodType>(message: T): z.ZodType<z.output<T> | unde
   });
 }
 
-/** The severity of a problem in the cluster manager. An empty string means that the problem blocks a switchover. */
+/**
+ * The severity of a problem in the cluster manager. On the wire, an empty string stands for the highest severity: the
+ * problem always blocks a switchover.
+ */
 const weight = z.codec(z.enum(['', 'overridable', 'notice']), z.enum(['overridable', 'notice']).optional(), {
   decode: (sent) => (sent === '' ? undefined : sent),
   encode: (value) => value ?? '',
@@ -133,7 +136,10 @@ const postgres = object({
   written_lately_bytes: optionalInteger,
 });
 
-/** The members for which this `pgcm supervise` handles requests. An empty list means only the local member. */
+/**
+ * One `pgcm supervise` can also handle requests for members on other hosts. This field lists those members. If the list
+ * is empty, `pgcm supervise` handles requests only for its own host.
+ */
 const members = z.codec(many(name), z.custom<readonly string[] | undefined>(), {
   decode: (sent) => (sent.length === 0 ? undefined : sent),
   encode: (value) => value ?? [],

@@ -65,8 +65,8 @@ export const rejoinRequest = z.object({
 });
 
 /**
- * `wait_ms`: how long the server waits for a promotion. The limit is only 10 s, because the client may die while the
- * server waits.
+ * `wait_ms`: how long the server waits for a promotion. The limit is only 10 s, so that the server does not keep
+ * waiting on behalf of a client that has died.
  */
 export const probeRequest = z.object({ wait_ms: z.number().int().min(0).max(10_000) });
 
@@ -104,8 +104,8 @@ export const rejoinResponse = z.object({
 export const anyMessage = z.object({});
 
 /**
- * The gRPC metadata key that says which member a call is about. Callers set it only if that member and the gRPC server
- * are on different hosts.
+ * Normally, a gRPC server acts on its own host. To make the server act on a member on another host, the caller puts the
+ * name of that member into this gRPC metadata key.
  */
 export const MEMBER = 'pgcm-member';
 

@@ -33,8 +33,8 @@ function load(): grpc.ServiceDefinition {
 
 /**
  * protobufjs generates the code for a message type when the type is first used. This function uses every type once, so
- * that all the code is generated in advance. That takes 25 ms. Otherwise the first switchover would generate the code
- * while clients wait.
+ * that all the code is generated in advance. Otherwise, generating the code (25 ms) would delay clients during the
+ * first switchover.
  */
 function compile(definition: PackageDefinition): void {
   for (const type of Object.values(definition)) {

@@ -38,8 +38,8 @@ export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
   // Truncate the message, because it must fit into an HTTP/2 header. The cut can split a character that consists of two
-  // UTF-16 code units (a surrogate pair). Replace the leftover half, or grpc-js would throw an exception that we cannot
-  // catch.
+  // UTF-16 code units (a surrogate pair). Half a character would make grpc-js throw an exception that we cannot catch,
+  // so replace it with U+FFFD.
   const details = describeError(error)
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');
@@ -58,7 +58,7 @@ const fromStatus: Partial<Record<grpc.status, ErrorCode>> = {
   [grpc.status.PERMISSION_DENIED]: 'forbidden',
 };
 
-/** @param what the prefix for the error message: which call failed, and on which endpoint */
+/** @param what names the failed call and its endpoint. The error message starts with this text. */
 export function fromServiceError(error: grpc.ServiceError, what: string): PgcmError {
   const [trailer] = error.metadata.get(CODE_TRAILER);
   const code = isErrorCode(trailer) ? trailer : (fromStatus[error.code] ?? 'internal');

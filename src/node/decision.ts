@@ -4,8 +4,8 @@ import { monotonic } from '../util/clock.js';
 
 /**
  * The route is the primary's address, as published in etcd. This type names the member that the route should point to,
- * or says why the route stays unchanged. If `early` is true, the cluster manager might not report this member as the
- * primary yet.
+ * or says why the route stays unchanged. `early` is true if pgcm saw the promotion itself, and does not wait for the
+ * cluster manager to report it.
  */
 export type WantedRoute =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
@@ -25,9 +25,9 @@ export interface Decision {
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * After a local promotion, pgcm may reuse the last view of the cluster. This is the maximum age of that view. If the
- * view shows that no other member can be the primary, pgcm publishes the route at once.
- * docs/decisions/0008-early-publishing.md explains why this is safe.
+ * When the PostgreSQL on this node has just been promoted, pgcm may reuse a view from before the promotion. The view
+ * must not be older than this limit. If the view rules out a primary on any other node, pgcm publishes this node's
+ * address at once. For why this is safe, see docs/decisions/0008-early-publishing.md.
  */
 const MAX_VIEW_AGE: Milliseconds = 500;
 
@@ -122,7 +122,8 @@ export class OwnPromotion {
  * primary. This requires quorum, and every other member must be a standby, stopped, or safely offline (shut down or
  * fenced).
  *
- * @param role `promotedHere` is true if `pgcm supervise` saw the local promotion and the view is recent enough
+ * @param role `promotedHere` is true if `pgcm supervise` saw the local promotion. It is false if the view was requested
+ * before the promotion and is older than MAX_VIEW_AGE.
  */
 export function wantedPrimary(
   topology: Topology,

@@ -85,8 +85,9 @@ export class Janitor implements Service {
       lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
-    // All requests without a switchover id share the id UNNAMED, so a new one looks like an old one. To be safe,
-    // withdraw an unnamed request only if its switchover seemed dead in two checks in a row.
+    // All requests without a switchover id get the same id, UNNAMED. So pgcm cannot tell whether such a request comes
+    // from a dead switchover or from one that has just started. To be safe, withdraw the request only if two checks in
+    // a row have found it among the `orphans`.
     const expired = orphans.filter((id) => id !== UNNAMED || this.#orphansBefore.has(id));
     this.#orphansBefore = new Set(orphans);
     for (const id of expired) await this.#remove(id, signal);

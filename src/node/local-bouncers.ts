@@ -14,13 +14,14 @@ export interface LocalPauser {
 export interface LocalBouncersOptions {
   /** A client for the control socket of this node's `pgcm proxy`. */
   readonly proxy: Pick<NodeApi, 'healthCheck' | 'pause' | 'resume'>;
+  /** Pauses and resumes the PgBouncers directly, without the proxy. */
   readonly keeper: LocalPauser;
   readonly bouncers: readonly Bouncer[];
   /** The published address of the primary. */
   readonly primary: () => Address | undefined;
 }
 
-/** The timeout for the health check of a proxy. The proxy checks its PgBouncers within this time, too. */
+/** How long a proxy may take to answer a health check. This includes the time it needs to check its PgBouncers. */
 const PROXY_TIMEOUT: Milliseconds = 2_000;
 
 /**
@@ -55,11 +56,11 @@ export class LocalBouncers {
   /** @throws PgcmError with the code `refused` if the PgBouncers do not point to `target` within `timeout` */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
-    // `keeper` may have paused the clients before the proxy started. End that pause first, or `keeper` would send PAUSE
-    // again.
+    // If the proxy was not running when the pause began, `keeper` paused the PgBouncers directly. End that pause first.
+    // Otherwise, `keeper` would pause the PgBouncers again after the proxy has resumed them.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
     const done = await tryProxy(() => proxy.resume(target, timeout, undefined, signal));
-    // Resume even if `keeper.paused` is false: supervise forgets a pause when it is restarted.
+    // PgBouncer may be paused even if `keeper.paused` is false, because a restart of `pgcm supervise` resets this flag.
     if (!done) await keeper.resume(target, timeout, signal);
   }
 
@@ -76,8 +77,9 @@ export class LocalBouncers {
 /**
  * Sends a request to the proxy. Throws if the proxy hangs or refuses, because `pgcm supervise` must not bypass the
  * proxy in these cases.
- * @returns false if the caller may talk to PgBouncer directly. Two error codes allow this. `unavailable`: no proxy is
- * listening, or the proxy cannot reach PgBouncer. `unsupported`: the proxy does not know the request.
+ * @returns false if the request fails with one of these error codes. The caller may then talk to PgBouncer directly.
+ * - `unavailable`: no proxy is listening, or the proxy cannot reach PgBouncer.
+ * - `unsupported`: the proxy does not know the request.
  */
 async function tryProxy(ask: () => Promise<void>): Promise<boolean> {
   try {

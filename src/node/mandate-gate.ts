@@ -3,14 +3,14 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { runWithDeadline } from '../util/deadline.js';
 
-/** How long a check of the failover lock stays valid. The time counts from when the request to etcd began. */
+/** How long a check of the failover lock stays valid, measured from the start of the etcd read. */
 const CHECK_VALID_FOR: Milliseconds = 1_000;
 
 /** The result of a successful check: a moment ago, the sender was allowed to make this request. */
 export interface Granted {
   /**
    * Call this right before you carry out the request. If the last check is older than CHECK_VALID_FOR, this method
-   * checks the failover lock again. That can happen if this process was frozen, for example.
+   * checks the failover lock again. The last check can be that old if this process was frozen, for example.
    * @throws PgcmError with the code `lock-lost`, `unavailable` or `timed-out`
    */
   stillGood(): Promise<void>;

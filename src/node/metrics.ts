@@ -109,12 +109,12 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
     ),
     gauge(
       'pgcm_replication_managed',
-      'Whether this node is the primary and decides which standbys may be promoted.',
+      'Whether this node decides which standbys may be promoted. Only the node of the primary does this.',
       () => replication.manages,
     ),
     counter(
       'pgcm_replication_barrier_seconds_total',
-      'Total time that commits on this node were blocked while pgcm was making a standby eligible for promotion.',
+      'pgcm blocks commits briefly when it makes a standby promotable. This is the total blocked time on this node.',
       () => replication.held / 1_000,
     ),
   ];
@@ -133,7 +133,7 @@ function ofSwitchovers({
     counterBy(
       'outcome',
       'pgcm_switchovers_total',
-      'Switchovers that ended since the first scrape. Each host counts the switchovers of the whole cluster.',
+      'Number of switchovers that have ended since these metrics were first scraped. Each host counts the switchovers of the whole cluster.',
       () => [...history.outcomes],
     ),
     gauge(

@@ -95,8 +95,8 @@ export class SuperviseNode implements NodeService {
   }
 
   /**
-   * Only the holder of the failover lock may pause clients or move the primary. If no pgcm switchover holds the lock,
-   * any operator may call resume() or unmigrate().
+   * Only the holder of the failover lock may call pause() or migrate(). The methods that undo them, resume() and
+   * unmigrate(), are less strict: any operator may call them while no pgcm switchover holds the lock.
    */
   async pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void> {
     await this.#parts.gate.pass(mandate ?? 'unnamed-run', signal);

@@ -48,8 +48,8 @@ interface TrackedSwitchover {
 
 /**
  * Starts the old primary as a standby if `pgcm failover` died before its `rejoin` step. Without this class, PostgreSQL
- * on this node would stay down, and the next switchover would be refused. PostgreSQL is started only if its data has
- * not diverged from the new primary.
+ * on this node would stay down, and the next switchover would be refused. The old primary is started only if its WAL
+ * has not diverged from the WAL of the new primary.
  *
  * This class learns of a switchover when that switchover asks this node to run a checkpoint or to move the primary.
  */

@@ -54,7 +54,7 @@ export interface PublisherOptions {
   readonly onTurn?: () => void;
 }
 
-/** The result of one attempt to get a view of the cluster, extended by the field `before`. */
+/** One attempt to get a view of the cluster, together with the route that was known at its start. */
 type Look = ViewAttempt & {
   /**
    * The route as it was known when the attempt began. A new route is written only if the route in etcd still equals
@@ -78,15 +78,15 @@ export class Publisher implements Service {
   #seen: Look | undefined;
   readonly #decideAgain = new WakeUp();
   /**
-   * A counter that increases when etcd reports a route, and when PostgreSQL changes its role. If a failed write is
-   * waiting to be retried, an increase triggers the retry at once.
+   * Counts two kinds of change: etcd reports a route, or PostgreSQL changes its role. After a failed write to etcd,
+   * the publisher normally waits before it retries. A change ends that wait early.
    */
   readonly #changeCount = new Latest(0);
   /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
   /**
-   * Set while another node is the primary, but the route does not point to that node yet. `since` is when this process
-   * noticed the mismatch. Normally, the primary's node corrects the route itself.
+   * Set while this process waits for another node (the primary) to correct the route. `since` is when this
+   * process noticed that the route is wrong.
    */
   #routeMismatch:
     | { readonly name: string; readonly revision: bigint; readonly since: Milliseconds }
@@ -145,8 +145,8 @@ export class Publisher implements Service {
     this.#isUrgent = true;
     this.#changeCount.set(this.#changeCount.value + 1);
     this.#decideAgain.now();
-    // Request a view now only if none is cached. Otherwise the publishing loop tries the cached view first, which is
-    // faster.
+    // Publishing from a cached view is faster than waiting for a new view. So request a view here only if none is
+    // cached.
     if (this.#newest === undefined) this.#options.manager.hint('clients-wait');
   }
 
@@ -196,9 +196,9 @@ export class Publisher implements Service {
   }
 
   /**
-   * Chooses which view of the cluster to use. Once the entitlement record confirms this node's promotion, the route is
-   * published even if the last attempt to get a view failed. In that case, the list of members comes from the last
-   * successful attempt.
+   * Chooses which view of the cluster to use. Normally, no route is published if the newest attempt to get a view has
+   * failed. But if the entitlement record confirms this node's promotion, pgcm already knows the primary. Then it
+   * needs only the list of members, and takes that list from the last successful attempt.
    */
   #usable(newest: Look): Look {
     return newest.kind === 'failed' && this.#promotion.isConfirmed ? (this.#seen ?? newest) : newest;
@@ -232,8 +232,8 @@ export class Publisher implements Service {
       if (this.#problems.settle('publishing')) {
         this.#options.log.info(events.publishRecovered, { node: wanted.name });
       }
-      // Report 'published' only if neither the route nor PostgreSQL's role has changed during this pass. After a
-      // change, the next pass of the loop still has work to do.
+      // The hint 'published' ends the fast polling of the cluster manager. Skip the hint if the route or PostgreSQL's
+      // role has changed during this call, because the route may then need another update.
       if (isRight && this.#changeCount.value === changeCount) manager.hint('published');
       return isRight;
     } catch (error) {
@@ -309,9 +309,9 @@ export class Publisher implements Service {
   }
 
   /**
-   * Caches `reading`, but only if the cached route is still `before`. If the cached route has changed, the etcd watch
-   * has delivered it in the meantime, and it may be a newer route from another process. The watch's route must be kept,
-   * because the watch will not deliver it again.
+   * Caches `reading`, but only if the cached route is still `before`. In the meantime, the etcd watch may have put a
+   * newer route from another process into the cache. `reading` must not replace that newer route, because the watch
+   * reports each route only once.
    */
   #rememberUnlessChanged(reading: RouteReading, before: RouteReading | undefined): void {
     if (this.published === before) this.#remember(reading);
@@ -320,7 +320,8 @@ export class Publisher implements Service {
   #remember(reading: RouteReading): void {
     const heardAt = monotonic();
     const { published } = this;
-    // The etcd watch also reports this process's own writes. These reports must not reset `#publishedAt`.
+    // A route that this process wrote arrives here twice: after the write, and again from the etcd watch. Set
+    // `#publishedAt` only the first time.
     if (published?.kind !== reading.kind || revisionOf(published) !== revisionOf(reading)) {
       this.#publishedAt = heardAt;
     }
@@ -328,9 +329,10 @@ export class Publisher implements Service {
   }
 
   /**
-   * Whether this process may write the route now. On the primary, `pgcm supervise` writes immediately. On the other
-   * nodes, it writes only if the route is still wrong after PRIMARY_HEAD_START. In remote mode, `pgcm supervise` does
-   * not run on the database hosts. Then every instance writes immediately, and etcd accepts only the first write.
+   * Whether this process may write the route now. That depends on where `pgcm supervise` runs:
+   * - On the primary, it writes immediately.
+   * - On another database host, it writes only if the route is still wrong after PRIMARY_HEAD_START.
+   * - Outside the database hosts (remote mode), every instance writes immediately. etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;

@@ -54,7 +54,7 @@ export class Rejoin {
     const { log, manager, interval = INTERVAL } = this.#parts;
     const began = monotonic();
     await pass();
-    // If pgcm itself is the cluster manager, the old primary restarts as a standby without a request.
+    // If pgcm itself is the cluster manager, the old primary restarts as a standby automatically.
     const isAutomatic = manager.builtIn !== undefined;
     let isRequested = isAutomatic;
     let lastProblem = 'pgcm has not checked PostgreSQL yet';
@@ -111,7 +111,7 @@ export class Rejoin {
       const why = describeError(error);
       if (!(error instanceof PgcmError) || error.retryable || signal.aborted) return why;
       return {
-        why: `pgcm could not prove that the data of the old primary did not diverge: ${why}`,
+        why: `pgcm could not check whether the data of the old primary has diverged: ${why}`,
         remedy: 'rewind',
         isTemporary: false,
       };
@@ -168,7 +168,7 @@ export class Rejoin {
     const did = isRequested ? requested : 'pgcm has not asked the cluster manager to start PostgreSQL';
     return new PgcmError(
       'timed-out',
-      `rejoin: after ${formatDuration(timeout)}, the old primary does not stream from ${primary.name} (${did}): ${lastProblem}`,
+      `rejoin: after ${formatDuration(timeout)}, the old primary still does not stream from ${primary.name}; ${did}; last problem: ${lastProblem}`,
     );
   }
 }
@@ -176,8 +176,8 @@ export class Rejoin {
 /**
  * Returns the repair commands, which an administrator runs as root on this node. They either run pg_rewind, or rename
  * the data directory and run pg_basebackup. They do no harm if PostgreSQL has been started in the meantime: pg_rewind
- * refuses to run, and the rename is skipped. Without -T, `mv` could move the data directory into an existing directory
- * instead of renaming it.
+ * refuses to run, and the rename is skipped. The rename uses `mv -T`, so that the data directory is never moved into
+ * an existing directory.
  */
 function repairCommands(
   remedy: UnsafeRejoin['remedy'],

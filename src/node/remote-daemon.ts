@@ -121,8 +121,8 @@ class RemoteNodes implements Partial<NodeService> {
   }
 
   /**
-   * `pgcm cleanup` sends this request to every `pgcm supervise`. This process has paused nothing, so there is nothing
-   * to resume.
+   * Does nothing, because this process never pauses clients. The method exists because `pgcm cleanup` calls `resume` on
+   * every `pgcm supervise`.
    */
   async resume(): Promise<void> {
     await noBouncers.resume(undefined, 0, new AbortController().signal);

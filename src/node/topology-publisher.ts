@@ -33,7 +33,7 @@ export interface TopologyPublisherOptions {
 
 /**
  * A new primary can publish its address before the cluster manager reports the promotion. The other nodes wait this
- * long for that report. If it does not come, they mark the new primary as lost.
+ * long for that report. Without a report by then, they mark the new primary as lost.
  */
 const NEW_PRIMARY_WAIT: Milliseconds = 30_000;
 
@@ -46,9 +46,10 @@ const SETTLED_AFTER: Milliseconds = 1_500;
 /**
  * Writes the view of the cluster (the topology: each member's role, address and lag) to etcd after each change.
  * Normally, `pgcm supervise` on the primary does this. The other nodes step in only if the topology in etcd has been
- * wrong about the primary for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view. A
- * changed route (the address of the primary) is written in the same transaction as the view. Other changes are written
- * in a separate loop, so that a new route never waits for them.
+ * wrong about the primary for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view.
+ *
+ * When the route (the address of the primary) changes, `write` stores the route and the view in one etcd transaction.
+ * When only the view changes, a background loop writes it. So a new route never has to wait for other writes.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -169,10 +170,11 @@ export class TopologyPublisher implements Service, RouteWriter {
   }
 
   /**
-   * Debounces changes of member states in remote mode. Returns true only after a change has lasted for SETTLED_AFTER,
-   * and not more often than every LAG_INTERVAL. Without these delays, the `pgcm supervise` processes would keep
-   * overwriting each other's views. They notice a change at different times. Also, a process that cannot reach a member
-   * can disagree for a long time.
+   * Debounces changes of member states in remote mode. Without the two delays below, the `pgcm supervise` processes
+   * would keep overwriting each other's views. Returns true if both conditions hold:
+   * - The change has lasted for SETTLED_AFTER. This gives the other processes time to notice the change too.
+   * - LAG_INTERVAL has passed since this process last wrote such a change. This slows down a process that disagrees
+   *   with the others for a long time, because it cannot reach a member.
    */
   #isSettled(): boolean {
     const now = monotonic();
@@ -224,8 +226,8 @@ export class TopologyPublisher implements Service, RouteWriter {
     const { local, cluster } = this.#options;
     const systemIdentifier =
       topology.data?.systemIdentifier ?? local.systemIdentifier ?? this.#published?.systemIdentifier;
-    // `wanted.early` means that the cluster manager might not know of the promotion yet, so `topology` can still have
-    // the old timeline.
+    // `topology` comes from the cluster manager. If `wanted.early` is set, the cluster manager might not know of the
+    // promotion yet. In that case, ignore the timeline in `topology`, because it may be the old one.
     const isEarly = wanted.kind === 'primary' && wanted.early;
     const seen = isEarly ? undefined : topology.data?.timeline;
     const timeline = seen ?? (await this.#timeline(wanted, signal));

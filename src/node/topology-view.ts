@@ -43,7 +43,8 @@ function viewOfMember(
   return {
     name,
     address,
-    // pgcm may publish a new primary while the cluster manager still shows the old roles.
+    // The cluster manager may still show the old primary as 'primary' when pgcm publishes the new one. To avoid
+    // publishing two primaries, give the old primary the role 'unknown'.
     role: isPrimary ? 'primary' : role === 'primary' && primary !== undefined ? 'unknown' : role,
     syncState: isPrimary ? 'unknown' : syncState,
     lag: isPrimary || lag === undefined ? undefined : rounded(lag),

@@ -17,7 +17,10 @@ export interface ConsoleOptions {
   readonly database: string;
   /** The time limit for a command, including the login (pgbouncer-timeout). For PAUSE, it covers only the login. */
   readonly timeout: Milliseconds;
-  /** How long a pause waits for PgBouncer's unfinished logins to PostgreSQL. The default is 250 ms. */
+  /**
+   * PAUSE would interrupt PgBouncer's logins to PostgreSQL, so pgcm first waits for them to finish. This is the time
+   * limit for that wait. The default is 250 ms.
+   */
   readonly loginWait?: Milliseconds;
 }
 
@@ -68,7 +71,7 @@ export class ConsoleConnection {
   }
 
   /**
-   * Sends a command. Closes the connection if PgBouncer does not answer. Otherwise a late answer could be mistaken for
+   * Sends a command. Closes the connection if PgBouncer does not answer, because a late answer could be mistaken for
    * the answer to the next command.
    */
   async ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
@@ -165,9 +168,9 @@ function consoleError(
 }
 
 /**
- * How long an idle connection stays open. While clients are paused, pgcm uses the connection four times a second. So it
- * stays open for the whole pause, and RESUME needs no new login. The connection must not stay open forever: since
- * version 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
+ * How long an idle connection stays open. While clients are paused, pgcm uses the connection four times a second. So
+ * this timeout does not expire during a pause, and RESUME needs no new login. The connection must not stay open
+ * forever: since version 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
 const IDLE_TIMEOUT: Milliseconds = 1_000;
 

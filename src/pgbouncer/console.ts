@@ -71,7 +71,7 @@ export class PgBouncer implements Bouncer {
         this.#pauseOne(command, on, () => (progress.sent = true)),
       );
     } catch (error) {
-      // Nothing has changed if no command was sent, or if there was only one command and PgBouncer refused it.
+      // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
       if (!progress.sent || (commands.length === 1 && hasCode(error, 'refused'))) throw error;
       const undoing = this.#undo(error);
       this.#undoing = undoing;
@@ -189,7 +189,7 @@ export class PgBouncer implements Bouncer {
   /**
    * Waits for the completion of a PAUSE that was sent on another admin connection. The answer "already paused" is not
    * enough, because that PAUSE may still be waiting for transactions. The PAUSE is complete when sv_active and
-   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer itself checks the same numbers.
+   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer uses the same condition to complete a PAUSE.
    */
   async #untilDrained(signal: AbortSignal): Promise<void> {
     for (;;) {

@@ -73,9 +73,9 @@ export class BouncerReloader {
       if (monotonic() >= deadline) {
         throw new PgcmError(
           'refused',
-          `PgBouncer at ${this.bouncer.name}: ${formatDuration(VERIFY_LIMIT)} after RELOAD, this PgBouncer still does ` +
-            `not use the primary ${written.address}: ${mismatch}. The log of PgBouncer says why it has not accepted the ` +
-            'config file',
+          `PgBouncer at ${this.bouncer.name} did not switch to the primary ${written.address} ` +
+            `within ${formatDuration(VERIFY_LIMIT)} after RELOAD: ${mismatch}. ` +
+            'The log of PgBouncer says why it has not accepted the config file',
           { retryable: true },
         );
       }

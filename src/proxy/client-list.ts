@@ -44,8 +44,8 @@ export class ClientList implements Service {
   readonly #options: ClientListOptions;
   #failures = 0;
   /**
-   * Whether PgBouncer has read the current file. The initial value is true, because the proxy already sends RELOAD when
-   * it starts. A second RELOAD would be needless, and can cause errors for clients: see
+   * Whether PgBouncer has read the current file. The proxy sends RELOAD to PgBouncer at startup, so this field starts
+   * as true. A second RELOAD would be needless, and can cause errors for clients: see
    * docs/decisions/0004-login-retry.md.
    */
   #isLoaded = true;

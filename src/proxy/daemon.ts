@@ -77,7 +77,10 @@ export interface ProxyDaemon {
 /** How long clients wait for a new primary when hold-timeout is `auto` and the cluster's failover time is unknown. */
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
-/** How long a health check waits for each PgBouncer. This must be shorter than the timeout of the caller. */
+/**
+ * How long a health check waits for each PgBouncer. Keep this shorter than the time that `pgcm supervise` waits for the
+ * result (PROXY_TIMEOUT in node/local-bouncers.ts).
+ */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 
 /**

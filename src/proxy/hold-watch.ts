@@ -43,7 +43,7 @@ export interface HoldWatchOptions {
  */
 export type HoldOutcome = 'route' | 'recovered' | 'over';
 
-/** The pause manager labels each pause with a reason. Holds use this label. */
+/** The reason that is passed to the pause manager when PgBouncer is paused for a hold. */
 export const HOLD = 'hold';
 
 const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
@@ -55,9 +55,10 @@ const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 
 /**
  * Probes the primary. While the primary accepts no clients, this class pauses PgBouncer, so that clients wait instead
- * of getting errors. This pause is called a hold. Without it, clients would get errors even after the failover, until
- * PgBouncer retries its login. A hold starts when a probe fails, or when the primary closes the probe's connection.
- * Other signs of trouble only trigger an extra probe, so a false alarm does not pause anybody.
+ * of getting errors. This pause is called a hold. Without a hold, PgBouncer's login to PostgreSQL would fail. Clients
+ * would then get errors until server_login_retry has passed, even if there is a new primary by then. A hold starts when
+ * a probe fails, or when the primary closes the probe's connection. Other signs of trouble only trigger an extra probe,
+ * so a false alarm does not pause anybody.
  */
 export class HoldWatch implements Service {
   readonly name = 'hold';
@@ -74,7 +75,7 @@ export class HoldWatch implements Service {
    * identifies the route at that time. A successful probe clears this field.
    */
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
-  /** The route whose primary was lost. Undefined while the primary works, or if the hold could not begin. */
+  /** The route to the lost primary. Undefined while the primary works. Also undefined if pausing PgBouncer failed. */
   #lost: Route | undefined;
   /**
    * The route that was probed last. This field is not updated while a switchover or the failover API has paused the
@@ -82,8 +83,9 @@ export class HoldWatch implements Service {
    */
   #followed: Route | undefined;
   /**
-   * The number of consecutive unanswered probes. `#closeConnections` sets it to -Infinity, so that the connections to
-   * an unresponsive primary are closed only once.
+   * The number of consecutive unanswered probes. When it reaches 2, `#closeConnections` closes the connections to the
+   * primary. That method then sets this counter to -Infinity, so that further unanswered probes do not close them
+   * again.
    */
   #silences = 0;
   /** True if the primary has closed the probe connection, and run() has not handled that yet. */
@@ -129,7 +131,8 @@ export class HoldWatch implements Service {
         await this.#onFailure(route, 'PostgreSQL has closed the connection of the probe', signal);
       }
       await this.#checkPrimary(route, signal);
-      // `anyChanged` below does not report changes that happened during `#checkPrimary`.
+      // A new route or a pause may have arrived during `#checkPrimary`. Check for both here, because `anyChanged` below
+      // notices only future changes.
       if (verified.value?.route !== route || this.#isPausedByOthers()) continue;
       const delay = this.state.value.kind === 'held' ? PROBE_INTERVAL_IN_HOLD : this.#options.interval;
       await anyChanged([this.#trouble, verified, pauses.status, pause], signal, delay);
@@ -148,7 +151,7 @@ export class HoldWatch implements Service {
   async #checkPrimary(route: Route, signal: AbortSignal): Promise<void> {
     const isAfterSwitchover = await this.#follow(route, signal);
     const { value: state } = this.state;
-    // The pause manager ends the hold by itself when hold-timeout is over. So only the state has to be updated here.
+    // When hold-timeout expires, the pause manager resumes PgBouncer by itself. `#onTimeout` only records that.
     if (state.kind === 'held' && monotonic() >= state.since + this.#options.timeout)
       this.#onTimeout(state.since, state.why);
     const finding = await this.#probe(route, isAfterSwitchover ? FIRST_PROBE_DELAY : 0, signal);
@@ -162,8 +165,8 @@ export class HoldWatch implements Service {
       return;
     }
     this.#pausedByOthers = undefined;
-    // A successful login is not enough, because a restarted PostgreSQL may accept logins but no writes. So if `pgcm
-    // supervise` reports the primary as lost, resume the clients only after the probe has shown that writes work.
+    // A successful login is not enough, because a restarted PostgreSQL may accept logins but no writes. While `pgcm
+    // supervise` reports the primary as lost, the probe must also show that writes work.
     if (finding.kind === 'writes' || !this.#options.isLost()) await this.#onRecovery(route, signal);
   }
 
@@ -195,8 +198,8 @@ export class HoldWatch implements Service {
     const { pauses, timeout, log } = this.#options;
     if (this.state.value.kind === 'held') this.#closeConnections(route, signal);
     if (this.state.value.kind !== 'none' || timeout === 0) return;
-    // After a failed switchover, the clients have already waited during its pause. That time counts towards
-    // hold-timeout.
+    // If this hold follows a failed switchover, the clients are already waiting. In that case, count hold-timeout from
+    // the moment when the switchover paused them.
     const since =
       this.#pausedByOthers?.revision === route.revision ? this.#pausedByOthers.since : monotonic();
     this.#lost = route;
@@ -246,8 +249,9 @@ export class HoldWatch implements Service {
 
   /**
    * If the route has changed, ends the hold and closes the connections to the old primary. The old primary may be cut
-   * off from the other members, but still reachable from this host. If the connections stayed open, it would keep
-   * serving them. After a planned switchover, no connections to the old primary are left, so there is nothing to close.
+   * off from the other members, but still reachable from this host. It would then keep answering queries on any
+   * connection that stays open. After a planned switchover, no connections to the old primary are left, so there is
+   * nothing to close.
    * @returns whether this is a new route after a planned switchover
    */
   async #follow(route: Route, signal: AbortSignal): Promise<boolean> {

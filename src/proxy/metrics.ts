@@ -51,7 +51,7 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
     counterBy(
       'part',
       'pgcm_route_failures_total',
-      'Failed attempts to apply a route, by the part that failed: the config file, or a PgBouncer.',
+      'Failed attempts to apply a route. The label says where the failure was: "config" (the config file) or "bouncer" (a PgBouncer).',
       () => [...proxy.failures],
     ),
     gaugeBy(

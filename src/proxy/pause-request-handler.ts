@@ -53,8 +53,8 @@ interface SeenRequest {
   /** True once the attempt to pause has succeeded or failed. The proxy does not retry a failed pause. */
   isDecided: boolean;
   /**
-   * The clients may continue once PgBouncer uses the route (the address of the primary) with this etcd revision.
-   * Undefined until `pgcm failover` has written this revision into its request.
+   * The etcd revision of a route (the address of the primary). Once PgBouncer uses that route, the clients may
+   * continue. Undefined until `pgcm failover` has written this revision into its request.
    */
   release: Revision | undefined;
   /** Whether the proxy has begun to release the clients. A release cannot be undone. */
@@ -139,7 +139,7 @@ export class PauseRequestHandler implements Service {
     if (phase === 'pause') await this.#hold(request, signal);
     if (phase === 'release') await this.#release(request, signal);
     if (phase === 'abort') await this.#letGo(id, signal);
-    // End any pauses left over from earlier switchovers. But keep them if the pause for the current switchover failed.
+    // Earlier switchovers may have left pauses behind. End those old pauses, unless the new pause has just failed.
     if (phase === 'pause' && !this.#isHeld(id)) return;
     for (const other of this.#heldIds()) if (other !== id) await this.#letGo(other, signal);
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
@@ -212,8 +212,9 @@ export class PauseRequestHandler implements Service {
 
   /**
    * Called when etcd contains no request. If clients are still paused, this means that `pgcm failover` has died or lost
-   * its lock in etcd. The clients continue as soon as PgBouncer uses the route that the switchover requested, or as
-   * soon as a probe shows that the primary accepts writes.
+   * its lock in etcd. The clients continue as soon as one of these is true:
+   * - PgBouncer uses the route that the switchover requested.
+   * - A probe shows that the primary accepts writes.
    */
   async #onVanished(signal: AbortSignal): Promise<void> {
     const [id, ...others] = this.#heldIds();

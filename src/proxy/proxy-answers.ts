@@ -24,8 +24,8 @@ const OLDEST_CHECK_IF_READY: Milliseconds = 10_000;
 
 /**
  * Answers the health checks of a load balancer in front of this host's PgBouncers. The checks deliberately pass while
- * clients are paused. A switchover or a lost primary pauses the clients of every proxy, so sending new clients to
- * another host would not help.
+ * clients are paused. Sending new clients to another host would not help: during a switchover, or while there is no
+ * primary, the clients are paused on every host.
  */
 export class ProxyAnswers {
   readonly #known: ProxyAnswersParts;

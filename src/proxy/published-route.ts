@@ -70,9 +70,10 @@ export class PublishedRoute {
 
   /**
    * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps pointing
-   * to the same server until `pgcm supervise` has published the route again. The restore has also rewound etcd's
-   * revision counter, so new routes would look stale. To prevent this, the proxy also lowers the revision that it
-   * remembers for its current route.
+   * to the same server until `pgcm supervise` has published the route again.
+   *
+   * The restore has also rewound etcd's revision counter. A new route could have a lower revision than the proxy's
+   * current route, and would then be ignored as stale. So the proxy lowers the revision of its current route.
    */
   #onRestored(reading: RouteReading, { address }: Route): void {
     const revision = revisionOf(reading);
@@ -98,9 +99,11 @@ export class PublishedRoute {
   }
 
   /**
-   * Accepts `#unconfirmed`, the route found after an etcd restore, if it points to the known primary with the highest
-   * timeline. The route can be correct, because it is not always from the backup: `pgcm supervise` may have published
-   * it before this proxy noticed the restore.
+   * Decides whether to use `#unconfirmed`, the route found after an etcd restore. This route may be an old one from the
+   * backup. Or it may be new, if `pgcm supervise` published it before this proxy noticed the restore.
+   *
+   * The proxy accepts the route if it points to the primary in `#topology`. That is safe, because `#topology` never
+   * goes back to an older cluster state, even after a restore.
    */
   #confirm(): void {
     const topology = this.#topology.value;

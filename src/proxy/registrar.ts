@@ -79,8 +79,8 @@ export class Registrar implements Service {
         );
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
-      // pgcm refuses a switchover while a PgBouncer is reported as down. To notice a recovery quickly, inspect again
-      // after each attempt to configure PgBouncer.
+      // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
+      // While a PgBouncer is down, also inspect it each time the proxy tries to point it to the primary.
       await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
     }
   }
@@ -145,9 +145,8 @@ export class Registrar implements Service {
 }
 
 /**
- * Converts the hold state to the form published in etcd. The state says whether clients are waiting for a primary.
- * Leaves out the time at which the hold began, because the monotonic clock of this process means nothing on other
- * hosts.
+ * Converts the hold state (whether clients are waiting for a primary) to the form published in etcd. Leaves out the
+ * time at which the hold began, because the monotonic clock of this process means nothing on other hosts.
  */
 function toProxyHold(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };

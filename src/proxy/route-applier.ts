@@ -19,7 +19,7 @@ import { BouncerReloader, type AfterReload, type WrittenRoute } from './bouncer-
 import { PublishedRoute } from './published-route.js';
 import { logStaleTemplate, type RouteViews } from './route-views.js';
 
-/** A route (the published address of the primary) that has passed the check: every PgBouncer on this host uses it. */
+/** A route is the published address of the primary. It is verified once every PgBouncer on this host uses it. */
 export interface VerifiedRoute {
   readonly route: Route;
   /** When the proxy verified the route, as an RFC 3339 timestamp. For display only. */
@@ -29,11 +29,11 @@ export interface VerifiedRoute {
 /**
  * What the proxy is doing about the newest route:
  *
- *     waiting --route--> applying --every PgBouncer uses it--> applied
- *                         ^    \--an error--> failing --after a delay--> applying
- *                         |
- *                         +-- from any state: after a new route
- *                             from `applied`: if a PgBouncer points elsewhere, or if the standbys have changed
+ *     waiting    There is no route yet.
+ *     applying   The proxy points every PgBouncer to the route. Each new route leads to this state.
+ *     failing    The attempt has failed. After a delay, the proxy returns to `applying`.
+ *     applied    Every PgBouncer uses the route. The proxy returns to `applying` if a PgBouncer points elsewhere, or if
+ *                the standbys change.
  */
 export type RouteState =
   | { readonly kind: 'waiting' }
@@ -68,8 +68,9 @@ export interface RouteApplierOptions {
 }
 
 /**
- * When PgBouncer or the disk works again after an outage, the route must be applied within 5 s. So the retry delay is
- * capped at 3 s, even if the option pgbouncer-retry-interval is longer. The retry itself takes only a few milliseconds.
+ * The delay between attempts to apply a route. An attempt can fail because PgBouncer is down or the disk is failing.
+ * Once the problem is fixed, the proxy must apply the route within 5 s. So the delay is capped at 3 s, even if the
+ * option pgbouncer-retry-interval is longer. The retry itself takes only a few milliseconds.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
@@ -140,7 +141,10 @@ export class RouteApplier implements Service {
     return this.#ledAt;
   }
 
-  /** Like `ledAt`, but undefined if the last check found a PgBouncer that pointed elsewhere or did not answer. */
+  /**
+   * The last time that all PgBouncers were seen pointing to the published primary. Undefined if a PgBouncer pointed
+   * elsewhere or did not answer in the latest check.
+   */
   get verifiedAt(): Milliseconds | undefined {
     return this.#leadsElsewhere ? undefined : this.#ledAt;
   }
@@ -173,7 +177,7 @@ export class RouteApplier implements Service {
         this.#attempt(route, number, on),
       );
       attempt = succeeded ? 0 : attempt + 1;
-      // Check whether a new route arrived during the attempt. `latest.changed` below would miss it.
+      // A new route may have arrived during the attempt. Check now, because `latest.changed()` only sees later changes.
       if (latest.value !== route) {
         attempt = 0;
         continue;
@@ -210,7 +214,7 @@ export class RouteApplier implements Service {
     }
     this.#ledAt = writing;
     this.#leadsElsewhere = false;
-    // Each change of `verified` is published in etcd. So change `verified` only if the route is new.
+    // Each update of `this.verified` causes a write to etcd. To avoid needless writes, update it only for a new route.
     if (this.verified.value?.route !== route) this.verified.set({ route, at: new Date().toISOString() });
     this.states.set({ kind: 'applied', route, written });
     this.#log.info(events.routeApplied, {
@@ -234,7 +238,7 @@ export class RouteApplier implements Service {
     return allLead;
   }
 
-  /** Writes a new route to pgbouncer.ini. The class PgBouncerIni implements `config.write`. */
+  /** Writes a new route to pgbouncer.ini. For the details, see `PgBouncerIni.write`. */
   async #writeConfig({ address }: Route, signal: AbortSignal): Promise<WrittenRoute> {
     const { config, views } = this.#options;
     const { outcome, leads, staleTemplate } = await config.write(views.of(address), signal);

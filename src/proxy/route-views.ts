@@ -11,7 +11,7 @@ import { LogOnce } from '../util/log-once.js';
 export interface ReplicaRules {
   /** The max-replica-lag option, in bytes. */
   readonly maxLag: number;
-  /** The replica-fallback option. If no standby is healthy, it decides which servers the templates list as replicas. */
+  /** The replica-fallback option: what the template variable Replicas contains while no standby is healthy. */
   readonly fallback: ReplicaFallback;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;

@@ -67,7 +67,7 @@ export async function startBouncer(
 
 /**
  * Waits until the proxy of this host reports in etcd that its PgBouncer works. The proxy can take a few seconds to
- * notice that PgBouncer has started. Until then, `pgcm failover` would refuse to run.
+ * notice that PgBouncer has started. Without this wait, a `pgcm failover` right after the setup would be refused.
  */
 export async function waitForProxy(etcdEndpoints: readonly string[], given: InitOptions): Promise<void> {
   const { log, signal } = given;

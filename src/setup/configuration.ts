@@ -115,7 +115,8 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_CLIENT_CERT_AUTH: 'true',
     // Application hosts have certificates from the same CA as database hosts, but must not become etcd members.
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
-    // Disable etcd's HTTP gateway. It forwards requests with etcd's own certificate, which would give them full access.
+    // Disable etcd's HTTP gateway. The gateway logs in with etcd's own certificate, so every client of the gateway
+    // would get full access.
     ENABLE_GRPC_GATEWAY: 'false',
     // On a local network, the next two settings let etcd replace a lost leader in less than a second.
     HEARTBEAT_INTERVAL: '50',

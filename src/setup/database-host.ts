@@ -16,7 +16,7 @@ export async function configureDatabaseHost(
   // `pgcm create` and PostgreSQL run as postgres, and have to read the TLS key and the passwords of this host.
   await system.run('usermod', ['--append', '--groups', 'pgcm', 'postgres']);
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
-  // When another database host runs `pgcm join`, this host sends it the secrets from `places.secrets`.
+  // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.
   await system.write(places.secrets, `${JSON.stringify(secrets, undefined, 2)}\n`, onlyJoinService);
   await system.write(places.standbyPassfile, `*:*:*:replicator:${standby}\n`, onlyPostgres);
   await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);

@@ -181,7 +181,7 @@ async function addMember(etcd: Etcd, given: InitOptions): Promise<boolean> {
 async function letLearnerVote(members: readonly EtcdMember[], given: InitOptions): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);
   if (learner === undefined) return;
-  // The request must reach the etcd leader, so pass the addresses of all voting members.
+  // The request must go directly to the etcd leader. Any voting member can be the leader, so pass all their addresses.
   const endpoints = members.flatMap(({ isLearner, clientUrls }) => (isLearner ? [] : clientUrls));
   await withEtcd(endpoints, given, (etcd) => new EtcdAdmin(etcd).promote(learner, given.signal));
 }

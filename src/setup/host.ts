@@ -11,8 +11,8 @@ export interface Host {
 }
 
 /**
- * Used to find the default IP route. This address is reserved for documentation (RFC 5737), so no other route matches
- * it.
+ * Used to find the default IP route. This address is reserved for documentation (RFC 5737), so only the default route
+ * leads to it.
  */
 const DEFAULT_ROUTE_TARGET = '192.0.2.1';
 

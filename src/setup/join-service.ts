@@ -31,7 +31,7 @@ export interface JoinServiceOptions {
   /** The version of etcd on this host. */
   readonly etcdVersion: string;
   readonly etcd: Etcd;
-  /** True if etcd is managed outside pgcm. The join service then leaves the etcd users alone. */
+  /** True if etcd is managed outside pgcm. The join service then does not create or look up users in etcd. */
   readonly isExternalEtcd: boolean;
   readonly tokens: Tokens;
   /** Writes one line to the log. */
@@ -94,7 +94,7 @@ async function answer(
     case 'POST /renew':
       return renew(options, request, parse(renewRequest, body).publicKey, signal);
     default:
-      throw new PgcmError('forbidden', 'there is no such request');
+      throw new PgcmError('forbidden', 'the join service accepts only POST /join and POST /renew');
   }
 }
 
@@ -132,8 +132,8 @@ async function admit(
 
 /**
  * Reads the PostgreSQL configuration files that a new database host needs.
- * @param configFile the path of postgresql.conf, or '' if that file is in the data directory. For '', no files are
- * returned, because the new host gets a copy of the data directory anyway.
+ * @param configFile the path of postgresql.conf, or '' if that file is in the data directory. In that case, the
+ * result is empty, because the new host gets a copy of the data directory anyway.
  */
 async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {
   if (configFile === '') return {};
@@ -161,8 +161,8 @@ function requireVersions(
   if (isExternalEtcd || numberOf(etcd) >= numberOf(etcdVersion)) return;
   throw new PgcmError(
     'refused',
-    `${hostname()} runs etcd ${etcdVersion}, and ${name} has the older version ${etcd}, which cannot join. Update etcd on ${name}, ` +
-      `or create the cluster on the host with the oldest version`,
+    `${name} cannot join, because its etcd ${etcd} is older than etcd ${etcdVersion} on ${hostname()}. Update etcd on ${name}, ` +
+      `or create the cluster on the host with the oldest etcd (run pgcm init there)`,
   );
 }
 

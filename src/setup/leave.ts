@@ -141,7 +141,7 @@ export async function removeHost(given: LeaveOptions): Promise<void> {
   }
   await requireOtherPrimary(
     given,
-    `No other member has been promoted. Start ${name}, or see "All members that may be promoted are lost" in docs/troubleshooting.md`,
+    `It cannot be removed until another member has been promoted. Start ${name}, or see "All members that may be promoted are lost" in docs/troubleshooting.md`,
   );
   await forget(given);
 }

@@ -32,7 +32,7 @@ export const places = {
   bouncer: '/etc/pgbouncer',
 } as const;
 
-/** TCP ports. Other hosts connect to all of them. */
+/** The TCP ports that must be reachable from other hosts. */
 export const ports = {
   bouncer: 6432,
   etcdClients: 2379,

@@ -41,7 +41,7 @@ const stored = z.object({
   until: z.number(),
   /** How many hosts may join. */
   hosts: z.number(),
-  /** The hashes of the public keys of all hosts that have joined. They keep a retry from counting as another host. */
+  /** The public key hashes of all hosts that have joined. A host that retries `pgcm join` is counted only once. */
   joined: z.array(z.string()),
 });
 

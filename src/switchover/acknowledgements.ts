@@ -16,7 +16,7 @@ const GRACE: Milliseconds = 1_000;
 
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
- * in the meantime. Does not wait for the faulty proxies in `plan.exempt`, which --force tells pgcm to ignore.
+ * in the meantime. With --force, does not wait for faulty proxies (listed in `plan.exempt`).
  * @returns the ids of the proxies that have paused their clients
  * @throws PgcmError as soon as a proxy fails to pause or disappears, or if a proxy does not report in time
  */
@@ -90,7 +90,7 @@ export async function untilProxiesRun(
   };
   await untilNoneMissing(context, missing, context.options.resumeTimeout + GRACE, signal, {
     what: 'that they had resumed their clients',
-    then: 'their clients continue after the pause-expiry timeout; see the logs of these proxies',
+    then: 'paused clients continue after the pause-expiry timeout; see the logs of these proxies',
     event: events.clientsResume,
   });
 }
@@ -103,7 +103,7 @@ async function untilNoneMissing(
   signal: AbortSignal,
   { what, then, event }: { what: string; then: string; event?: typeof events.clientsResume },
 ): Promise<void> {
-  if (watched === undefined) throw new PgcmError('internal', 'the proxies are not watched');
+  if (watched === undefined) throw new PgcmError('internal', 'the etcd watch on the proxies is not open');
   let missing: readonly string[] = [...(pausing?.proxies ?? [])];
   const look = (listing: ProxyListing): true | undefined => {
     missing = missingIn(listing);

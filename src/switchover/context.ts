@@ -82,8 +82,8 @@ export interface Plan {
   /** The address of the future primary, as stored in etcd. Undefined if etcd has none. */
   readonly targetAddress: Address | undefined;
   /**
-   * Faulty proxies and nodes that may be unable to pause their clients. With --force, the switchover does not wait for
-   * them to pause.
+   * The proxies and nodes that the checks found to be faulty. They may be unable to pause their clients. With --force,
+   * the switchover does not wait for them to pause.
    */
   readonly exempt: ReadonlySet<string>;
 }

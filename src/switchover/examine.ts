@@ -13,9 +13,9 @@ import { formatDuration } from '../util/durations.js';
 import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
 
 /**
- * The time limit for inspecting a node. An inspection may take about 2 s longer than a health check, because the
- * inspection must find out whether a walsender has lost its standby. Inspections normally run before the pause, so
- * clients do not notice this delay.
+ * The time limit for inspecting a node. It is higher than the limit for a health check, because an inspection also
+ * checks that each standby still answers its walsender. That can take about 2 s. Inspections normally run before the
+ * pause, so clients do not notice this delay.
  */
 export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
   return healthCheckTimeout + 3_000;
@@ -38,7 +38,10 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
   return blockingFindings(context.findings, options);
 }
 
-/** A proxy or node with one of these findings is exempt: with --force, pgcm does not wait for it to pause. */
+/**
+ * These findings mean that a proxy or node may be unable to pause its clients. With --force, the switchover does not
+ * wait for such a proxy or node.
+ */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
 function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {

@@ -11,7 +11,7 @@ import type { SwitchoverContext } from './context.js';
  * mandate with every request that changes something on a node.
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
-  if (held === undefined) throw new PgcmError('internal', 'there is no mandate before the lock is held');
+  if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
   const mandate = { switchover: holder.id, lockRevision: held.revision };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }

@@ -29,7 +29,8 @@ export interface Step<C> {
   readonly undo?: Undo<C>;
   /**
    * The name of an undo that this step replaces. Once this step has begun, the pipeline no longer runs that undo. For
-   * example, a successful switchover resumes the clients in a regular step, which replaces the undo `release`.
+   * example, the undo `release` resumes the clients after a failure. After a successful move, a regular step resumes
+   * them instead, so that step sets `undoes` to `release`.
    */
   readonly undoes?: string;
   /**
@@ -88,9 +89,9 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
 }
 
 /**
- * Runs the steps in order. If a step fails, the pipeline stops, except after a failed clean-up step. At the end, the
- * pipeline runs every undo that is still registered, even if some undos fail. The undo that resumes the clients runs
- * first. The other undos follow in reverse step order.
+ * Runs the steps in order. If a clean-up step fails, the remaining steps still run. If any other step fails, they are
+ * skipped. At the end, the pipeline runs every undo that is still registered, even if some undos fail. The undo that
+ * resumes the clients runs first. The other undos follow in reverse step order.
  *
  * @param signal aborts the current step. Clean-up steps ignore this signal.
  * @param onStep called each time a step begins. It receives that step and all later steps.

@@ -13,13 +13,14 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * Before etcd names the target (the future primary) as primary, pgcm already asks the target whether it accepts writes.
- * This early probe is a long poll: the target answers as soon as it is promoted, or after this time at the latest.
+ * The longest time that the target (the future primary) waits before it answers an early probe. An early probe asks
+ * whether the target accepts writes, while pgcm is still waiting for the new route in etcd. The target answers as soon
+ * as it is promoted.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
 
-/** If an early probe succeeded at most this long ago, pgcm skips the final probe. */
+/** When the new route arrives, pgcm probes the target again, unless an early probe succeeded at most this long ago. */
 const PROBE_MAX_AGE: Milliseconds = 500;
 
 /** Waits until etcd names the target as primary, and the target accepts writes. @returns the new route */
@@ -47,9 +48,9 @@ export async function untilPrimary(
 }
 
 /**
- * Probes the target during its promotion. When etcd gets the new route, these probes have usually shown already that
- * the target accepts writes. Then pgcm needs no final probe, and the pause is a few milliseconds shorter. The probes
- * also tell `pgcm supervise` on the target to expect a promotion, so that it notices the promotion sooner.
+ * Sends the early probes while the target is being promoted. Usually, one of them succeeds before etcd has the new
+ * route. Then pgcm does not need to probe again, and the pause is a few milliseconds shorter. The probes also tell
+ * `pgcm supervise` on the target to expect a promotion, so that it notices the promotion sooner.
  */
 class TargetProber {
   readonly #context: SwitchoverContext;

@@ -45,8 +45,8 @@ function toOf({ plan, move }: SwitchoverContext): SwitchoverReport['to'] {
 }
 
 /**
- * The longest wait of a client, according to the proxies that paused. Only proxies that are still registered in etcd
- * count. Returns undefined if there are none.
+ * The longest wait of a client, according to the proxies that paused. Ignores proxies that are no longer registered in
+ * etcd. Returns undefined if no proxy is left.
  */
 function longestWait({ watched, pausing }: SwitchoverContext): Milliseconds | undefined {
   const states = watched?.proxies.newest?.proxies.filter(({ id }) => pausing?.proxies.has(id)) ?? [];

@@ -56,8 +56,8 @@ export function sourceMetric(sources: readonly Source[]): Metric {
     'source',
     'pgcm_source_age_seconds',
     'Time since each source, for example etcd or PostgreSQL, last answered. A source is omitted until it has ' +
-      'answered. In pgcm proxy, source=pgbouncer is the time since all PgBouncers last pointed to the published ' +
-      'address of the primary.',
+      'answered. In pgcm proxy, source=pgbouncer is the time since the proxy last confirmed that all its ' +
+      'PgBouncers point to the published primary.',
     () =>
       sources.map(({ name, heardAt }) => {
         const at = heardAt();

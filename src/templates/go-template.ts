@@ -14,7 +14,8 @@ export interface Translation {
   readonly text: string;
   /**
    * Whether the template contains a Go-style comment. If a comment is alone on its line, Go keeps the line break, but
-   * Handlebars removes it by default. The caller must then turn off this default (`ignoreStandalone`).
+   * Handlebars removes it by default. So if this field is true, the caller must set the Handlebars option
+   * `ignoreStandalone`, which keeps the line break.
    */
   readonly hasGoComment: boolean;
   /** The first `{{...}}` expression that cannot be translated. */
@@ -23,7 +24,7 @@ export interface Translation {
 
 /**
  * Matches each `{{...}}`. The patterns for comments come first, because a comment may contain `}}`. The group `escape`
- * captures a backslash before `{{`, which makes Handlebars treat the braces as plain text.
+ * captures a backslash before `{{`. After a backslash, Handlebars treats the braces as plain text.
  */
 const MUSTACHE =
   /(?<escape>\\?)(?<all>\{\{(?:!--[^]*?--~?\}\}|~!--[^]*?--~?\}\}|[-~]?\s*\/\*[^]*?\*\/\s*[-~]?\}\}|(?<body>[^]*?)\}\}))/g;
@@ -47,7 +48,7 @@ export function fromGoTemplate(text: string): Translation {
     if (escape !== '' && (isComment || isField)) {
       goOnly ??= {
         offset,
-        why: `pgcm would not replace ${quote(all)}, because there is a backslash before it: remove the backslash`,
+        why: `pgcm would treat ${quote(all)} as plain text, because there is a backslash before it: remove the backslash`,
       };
       return match;
     }

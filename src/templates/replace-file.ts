@@ -35,7 +35,7 @@ const flush = promisify(fsync);
 
 let temporaryCount = 0;
 
-/** The files for which this process has already deleted abandoned temporary files. */
+/** A target is a config file that pgcm writes. This set lists the targets that removeStaleTemporaries() has handled. */
 const cleanedTargets = new Set<string>();
 
 /** The owner and mode of the new file. If a field is undefined, its value is copied from the old file. */
@@ -82,7 +82,8 @@ export async function writeConfigFile(
       hasAttributes(existing, replacing.attributes) &&
       content.equals(readFileSync(target));
     if (!isThere) await replace(target, content, { existing, ...replacing }, signal);
-    // Temporary files remain only if an earlier process was killed. So one cleanup per target is enough.
+    // A temporary file is left behind only if a process is killed while writing. So this process cleans up only once
+    // for each config file.
     if (!cleanedTargets.has(target)) await removeStaleTemporaries(target);
     cleanedTargets.add(target);
     return isThere ? 'unchanged' : 'written';
@@ -225,8 +226,8 @@ async function removeStaleBeside(target: string): Promise<void> {
     const owner = name.startsWith(prefix) ? /^(\d+)-\d+$/.exec(name.slice(prefix.length))?.[1] : undefined;
     if (owner === undefined) continue;
     const path = join(dirname(target), name);
-    // This process has finished writing the target. So if a temporary file has our pid in its name, an earlier process
-    // with the same pid left it behind.
+    // A temporary file with our own pid in its name is abandoned too, because this process has finished writing. Such a
+    // file comes from an earlier process that had the same pid.
     const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
     if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
       await rm(path, { force: true });

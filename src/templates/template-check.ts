@@ -18,8 +18,8 @@ export interface NamesCheck {
 
 /**
  * Checks that every placeholder in a Handlebars template has a known name, and that optional values are used only
- * inside an #if. Handlebars' strict mode is not enough: it checks names only at render time, and misses those inside
- * blocks.
+ * inside an #if. Handlebars' strict mode is not enough: it checks names only at render time, and it does not check
+ * names inside blocks.
  */
 export function checkNames(tree: hbs.AST.Program, names: Shape): NamesCheck {
   const used = new Set<string>();

@@ -61,8 +61,8 @@ interface Source {
 }
 
 /**
- * @param known the result of the previous read. If the text is unchanged, its compiled template is reused, because
- * compiling again would delay a switchover.
+ * @param known the result of the previous read. If the file still has the same text, `known.compiled` is reused,
+ * because compiling again would delay a switchover.
  */
 async function readTemplate(
   { path, timeout, option, vet }: TemplateFileOptions,

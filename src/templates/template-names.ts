@@ -29,7 +29,8 @@ const members: Shape = { kind: 'list', item: member };
 
 /**
  * Every variable name that a template may use. pgcm refuses other names, because Handlebars would replace a misspelt
- * name with an empty string. With an empty `host=`, PgBouncer would connect to its own machine.
+ * name with an empty string. For example, a typo could leave `host=` empty, and PgBouncer would then connect to the
+ * local machine instead of the primary.
  */
 export const templateNames = {
   kind: 'fields',

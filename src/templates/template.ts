@@ -101,10 +101,13 @@ function parseErrorText(error: unknown): string {
     CLOSE_UNESCAPED: 'there is one } too many',
   };
   if (got !== undefined) {
-    return found[got] ?? 'this text is not allowed inside {{...}}, or the }} before this text is missing';
+    return (
+      found[got] ??
+      'unexpected text inside {{...}}. Check whether a closing }} is missing before this position'
+    );
   }
   if (message.startsWith('Lexical error')) {
-    return 'a comment {{!-- is not closed by --}}, or the template contains a {{{{raw block}}}}, which pgcm does not support';
+    return 'the template contains an unclosed comment or a {{{{raw block}}}}. Close each {{!-- with --}}. pgcm does not support raw blocks';
   }
   const [, opened, closed] = /^(\S+) doesn't match (\S+)/.exec(message) ?? [];
   if (opened !== undefined && closed !== undefined)

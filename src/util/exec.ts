@@ -32,8 +32,11 @@ export interface ExecResult {
 /**
  * Runs a program without a shell and waits for it to exit. After a timeout or an abort, kills its whole process group.
  *
- * @throws PgcmError with the code `unavailable` if the program cannot be started or dies from a signal; `timed-out` on
- * timeout; `aborted` on abort; `invalid-answer` if the output exceeds maxOutput (default: about 4 million characters)
+ * @throws PgcmError with one of these codes:
+ * - `unavailable` if the program cannot be started or dies from a signal
+ * - `timed-out` after a timeout
+ * - `aborted` after an abort
+ * - `invalid-answer` if the output exceeds maxOutput (default: about 4 million characters)
  */
 export function exec(file: string, args: readonly string[], options: ExecOptions): Promise<ExecResult> {
   const what = nameOf(file, args, options);
@@ -62,14 +65,16 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       ended = error;
       if (child.pid !== undefined) killGroup(child.pid);
       pipes.stdout?.destroy();
-      // Keep reading stderr, because its last lines tell the caller how far the program got. Give up after KILL_GRACE:
-      // a child process in another process group survives the kill, and so does a program stuck in disk I/O.
+      // Keep reading stderr, because its last lines tell the caller how far the program got. But stop reading after
+      // KILL_GRACE, because a process may survive the kill and keep stderr open. This happens if the program is stuck
+      // in disk I/O, or has a child in another process group.
       const giveUp = (): void => {
         pipes.stderr?.destroy();
         child.unref();
         settle(() => reject(error));
       };
-      // If pgcm has stalled, the timer fires before Node.js has read the pipe. setImmediate runs after that read.
+      // If pgcm was blocked for a while, unread output may still be in the pipe when this timer fires. setImmediate
+      // lets Node.js read that output before giveUp closes the pipe.
       setTimeout(() => setImmediate(giveUp), KILL_GRACE).unref();
     };
     const timer = setTimeout(

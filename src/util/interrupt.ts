@@ -30,7 +30,7 @@ export interface SignalSource {
 
 /**
  * Creates the AbortSignal for the whole program. The first SIGHUP, SIGINT or SIGTERM aborts this AbortSignal, so that
- * pgcm can clean up. On a second Unix signal, the process exits immediately.
+ * pgcm can clean up. If pgcm receives one of these three signals after that, it exits immediately.
  */
 export function abortOnSignals(source: SignalSource): AbortSignal {
   const interrupt = new AbortController();

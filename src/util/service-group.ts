@@ -16,8 +16,8 @@ export interface ServiceFailure {
  * Runs all services until the signal is aborted, or until one service returns or throws. Then stops the remaining
  * services and waits for them to finish.
  *
- * @returns all failures, in the order in which they occurred. If a service throws `aborted` after it was told to stop,
- * that is not a failure.
+ * @returns all failures, in the order in which they occurred. An `aborted` error does not count as a failure if the
+ * service had been told to stop.
  */
 export async function runServices(
   services: readonly Service[],

@@ -8,8 +8,8 @@ interface Round {
 
 /**
  * Lets concurrent callers share the answer to an expensive request (a "question"). The work for one question never runs
- * twice at the same time. Callers that ask during a run wait for the next run, and share its answer. So a caller never
- * gets data that was read before it asked.
+ * twice at the same time. A caller never joins a run that has already begun, because that run may have read its data
+ * before the caller asked. Instead, all callers that arrive during a run share the answer of the next run.
  */
 export class SharedQuestions {
   /** For each question, the run that has not begun yet. */

@@ -1,6 +1,6 @@
 /**
- * Counts events by kind. The counters for `kinds` exist from the start, with the value 0. Otherwise Prometheus would
- * not see the first event as an increase.
+ * Counts events by kind. The counters for `kinds` exist from the start, with the value 0. If a counter started at 1,
+ * Prometheus would see no increase, and would miss the first event.
  */
 export class Tally<K extends string = string> implements Iterable<readonly [K, number]> {
   readonly #counts = new Map<K, number>();

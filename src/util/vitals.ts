@@ -3,8 +3,8 @@ import { monotonic } from './clock.js';
 import { formatDuration } from './durations.js';
 
 /**
- * A margin for very busy machines. Callers add it to the longest expected iteration to get the `limit` for
- * `Vitals.watch`.
+ * Extra time before a loop counts as stuck, in case the machine is very busy. Callers of `Vitals.watch` set `limit` to
+ * STUCK_AFTER plus the longest time that one iteration of their loop should take.
  */
 export const STUCK_AFTER: Milliseconds = 30_000;
 

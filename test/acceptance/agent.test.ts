@@ -80,7 +80,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
       );
   });
 
-  it('while pgcm supervise is stopped, a frozen synchronous standby is not replaced, so commits wait', async () => {
+  it('commits wait for a frozen synchronous standby if pgcm supervise is not running to replace it', async () => {
     const [primary, sync] = [await cluster.primary(), await cluster.sync()];
     await cluster.service(primary, 'stop', 'pgcm-supervise');
     try {

@@ -42,7 +42,7 @@ describe('pgcm cleanup on a real cluster', () => {
     );
   }
 
-  it('resumes paused clients only after pgcm failover has been killed', async () => {
+  it('refuses while pgcm failover runs, but resumes the paused clients once pgcm failover is killed', async () => {
     // Leave a transaction open, so that `pgcm failover` gets stuck in the step `pause`.
     const session = await Session.open(cluster.playground, 'pg01');
     try {

@@ -105,9 +105,9 @@ export class Cluster {
   }
 
   /**
-   * Writes the route (the address of the primary) to etcd. A large value goes to etcdctl through stdin, because it may
-   * not fit on the command line. A short value is passed as an argument, because it may be empty, and etcdctl rejects
-   * an empty stdin.
+   * Writes the route (the address of the primary) to etcd. etcdctl gets a short value as an argument, and a long value
+   * through stdin. Both ways are needed: a long value may not fit on the command line, and etcdctl rejects an empty
+   * value on stdin.
    */
   async putKey(value: string): Promise<void> {
     const put = ['env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, 'put', '--', '/master'];

@@ -17,7 +17,8 @@ const statementEveryMs = 1_000;
 /**
  * After the outage, each proxy must register in etcd within this time. The same limit applies to switching to a new
  * route (the primary's address). Proxies normally need less than 2 s, and the test prints the actual time. The limit
- * leaves headroom for a busy machine. But the test still fails if the reconnect delay keeps growing during the outage.
+ * leaves headroom for a busy machine. But it is short enough to catch a proxy whose delay between reconnects keeps
+ * growing during the outage.
  */
 const convergedWithinMs = 5_000;
 /**
@@ -126,7 +127,8 @@ function fileOf(host: string): Promise<string> {
 
 /**
  * Writes the route (the address of the primary) as soon as etcd accepts writes again. The route is the same as before
- * the outage. The returned times come from the same clock as the times in the logs.
+ * the outage. Returns when etcd was back, and when the route was published. Both times can be compared with log
+ * timestamps, because they come from the same clock.
  */
 async function publishAgain(address: string): Promise<{ back: number; published: number; revision: bigint }> {
   const etcdctl = `env ETCDCTL_API=3 etcdctl --endpoints=${cluster.nodes

@@ -116,7 +116,8 @@ describe('switchovers with problems', () => {
       assert.equal(await cluster.timeline(roles.target), timeline);
       assert.equal(await cluster.hasMoveRequest(), false);
 
-      // Wait for a healthy standby, so that the expired lock is the only reason to refuse the requests below.
+      // The requests below must be refused because of the expired lock, not because a standby is missing. So wait until
+      // the cluster is healthy.
       await cluster.heal();
       // On every node, `pgcm supervise` must now refuse requests from the switchover that was frozen. Test this on the
       // third node, which is neither the old nor the new primary.

@@ -8,8 +8,8 @@ import { Cluster } from './cluster.js';
 export const onlyInFullRun = 'it takes eight minutes';
 
 // Each case kills or freezes one process in one step of a switchover. This file and pacemaker-faults.test.ts together
-// cover each process and each step at least once. `npm run test:faults` runs all combinations of process, signal and
-// step.
+// cover each process and each step at least once. `npm run test:faults` runs all combinations: it kills and
+// freezes every process in every step.
 
 describe('a process is killed or frozen during a switchover', () => {
   let arena: Arena | undefined;

@@ -10,8 +10,9 @@ export const onlyInFullRun = 'unit tests already check the health checks and the
 const SUPERVISE = 8_632;
 const PROXY = 8_633;
 
-/** The health check endpoints. Each list below is for one role, and has the expected HTTP status of each endpoint. */
+/** The health check endpoints. */
 const paths = ['/primary', '/replica?lag=16MB', '/sync', '/read-only', '/healthz', '/readyz'];
+// The HTTP statuses that a node in each role should return, in the order of `paths`.
 const asPrimary = [200, 503, 503, 200, 200, 200];
 const asSync = [503, 200, 200, 200, 200, 200];
 const asAsync = [503, 200, 503, 200, 200, 200];
@@ -126,7 +127,7 @@ describe('health checks and metrics on a real cluster', () => {
     await eventually(calm, {
       limit: 60_000,
       every: 1_000,
-      what: 'the metrics show that the switchover left no request in the cluster manager',
+      what: 'the metrics show that the cluster manager no longer stores a switchover request',
     });
   });
 

@@ -8,7 +8,7 @@ import { Cluster } from './cluster.js';
 import { primaryIsReplaced, primaryMoves } from './under-load.js';
 
 export const onlyInFullRun =
-  'a faster contract test already checks promotions, base backups, restarts and maintenance with real processes on one host';
+  'this file is slow, and a contract test already checks promotions, base backups, restarts and maintenance mode';
 
 describe('a cluster whose PostgreSQL is run by pgcm', () => {
   let cluster: Cluster;

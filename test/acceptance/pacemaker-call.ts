@@ -4,8 +4,8 @@ import { firstAttempts } from '../support/first-attempts.js';
 
 /**
  * Calls a method of the Pacemaker adapter on this host, for tests. Usage: METHOD [ARGUMENT...]. The argument `-` stands
- * for undefined. `attempts COUNT` is a special case: it polls the cluster state COUNT times, and returns the result of
- * each poll.
+ * for undefined. You can also pass `attempts COUNT` instead of a method. This script then polls the cluster state COUNT
+ * times, and prints the result of each poll.
  *
  * Prints `{value, ms}`. If the call fails, prints `{code, error, ms}`. `ms` is how long the call took.
  */

@@ -21,7 +21,8 @@ const moving = [
 ];
 
 /**
- * Takes the snapshot. A process belongs to a playground under test if its command line contains a string from `ours`.
+ * Takes the snapshot.
+ * @param ours strings that identify the playgrounds of this test in the command lines of processes
  */
 export function lookAtMachine(ours: readonly string[]): Machine {
   const others = processesOfOthers(ours);

@@ -60,8 +60,8 @@ describe('pgcm failover on a real cluster', () => {
     };
 
     /**
-     * Holds the failover lock during `work`. The value of the lock key is empty, because that is how
-     * pgsql-cluster-manager (the predecessor of pgcm) takes the lock.
+     * Holds the failover lock during `work`. Takes the lock as pgsql-cluster-manager (the predecessor of pgcm) does: by
+     * writing an etcd key with an empty value.
      */
     const withLock = async (work: () => Promise<void>): Promise<void> => {
       const granted = await cluster.etcdctl('lease', 'grant', '120');
@@ -74,7 +74,7 @@ describe('pgcm failover on a real cluster', () => {
       }
     };
 
-    it('can call pause and migrate only while the failover lock is held', async () => {
+    it('cannot call pause or migrate without the failover lock', async () => {
       assert.equal((await call('pg02', 'pause', { timeout: 5, expiry: 60 }))['code'], 'ABORTED');
       assert.equal((await call('pg02', 'migrate'))['code'], 'ABORTED');
       assert.equal(await runs('pg02'), true);
@@ -123,10 +123,10 @@ describe('pgcm failover on a real cluster', () => {
     });
   });
 
-  it('runs two switchovers in a row without --force; only the first warns how long clients might wait', async () => {
+  it('runs two switchovers in a row without --force; only the first says that the history has no wait times yet', async () => {
     const pgcm = (command: string, ...args: string[]): Promise<RunResult> =>
       cluster.run('client01', 'pgcm', command, '--config-file', '/etc/pgcm/config.toml', ...args);
-    const notice = /history does not show yet.* the limit is 25s \(pause-expiry\)/;
+    const notice = /history does not show yet.* the wait is limited to 25s \(pause-expiry\)/;
     const dryRun = await pgcm('failover', '--dry-run');
     assert.equal(dryRun.status, 0, dryRun.stdout + dryRun.stderr);
     assert.match(dryRun.stdout, notice);
@@ -257,7 +257,7 @@ describe('pgcm failover on a real cluster', () => {
       session.close();
     });
 
-    it('while the primary moves, the command logs the interrupt, and finishes the switchover', async () => {
+    it('during the move of the primary, the interrupt is logged and the switchover finishes', async () => {
       const sync = await cluster.sync();
       const run = await failover();
       await run.reached('step.start', 'migrate');

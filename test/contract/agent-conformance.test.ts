@@ -94,7 +94,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
   });
 
   describe('the parameters of the resource', () => {
-    it('may duplicate pgcm options if the values match, so that old Pacemaker configurations still work', async () => {
+    // Old Pacemaker configurations contain such parameters, and must still work.
+    it('a parameter that duplicates a pgcm option is accepted if both have the same value', async () => {
       const etcd = cluster.native.etcd.endpoints.join(',');
       const all = {
         node_list: `pg01=${pg01.address}`,
@@ -226,7 +227,7 @@ describe('OCF conformance of the pgcm resource agent', () => {
       assert.deepEqual(outcome, { status: OCF.success, stdout: '', said });
     });
 
-    it('the agent runs as the PostgreSQL system user, because root must not trust the data directory', async () => {
+    it('the agent runs as the PostgreSQL system user, because reading the data directory as root is unsafe', async () => {
       // The promote action waits for pgcm supervise, which leaves time to inspect the agent's process.
       const start = pg01.run('promote');
       const { uid, gid } = serverIdentity() ?? assert.fail('this test needs root');

@@ -37,7 +37,7 @@ describe('what Pacemaker learns about the members', () => {
     return found[0] ?? assert.fail();
   };
 
-  it('no member can be promoted until all members answer and the first record is written', async () => {
+  it('the first record is written only after all members have answered, and promotions need this record', async () => {
     for (const member of cluster.members) await member.expect('monitor', OCF.notRunning);
     await Promise.all([pg02.ok('start'), pg03.ok('start')]);
     await pg02.logs(/there is no record of who may be promoted yet.*PostgreSQL on pg01/s);

@@ -53,7 +53,7 @@ describe('how Pacemaker replaces a primary', () => {
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');
     await pg02.becomes(OCF.notRunning);
-    // Pacemaker would now promote pg01. To simulate a slow Pacemaker, the test lets pg02 restart first.
+    // Pacemaker would now promote pg01. The test simulates a slow Pacemaker: pg02 restarts before pg01 is promoted.
     await pg02.ok('demote');
     await pg02.sends('score', '80');
     assert.equal(pg01.sent('score'), '90');
@@ -62,7 +62,7 @@ describe('how Pacemaker replaces a primary', () => {
     await cluster.native.isComplete();
   });
 
-  it('if no other member was promoted, the old primary can be promoted again while it restarts', async () => {
+  it('a primary can be promoted again right after its demotion, if no other member was promoted', async () => {
     await pg01.ok('demote');
     await pg01.ok('promote');
     assert.deepEqual(await primary(), ['pg01', 5]);

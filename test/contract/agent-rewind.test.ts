@@ -27,8 +27,8 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
 
   /** Makes pg02 the primary. Afterwards, PostgreSQL on pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
-    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise supervise would take pg02 off the list of members
-    // that may be promoted.
+    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise `pgcm supervise` would remove pg02 from the
+    // entitlement record, and pg02 could not be promoted.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);
@@ -44,7 +44,10 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
       (error: unknown) => assert.fail(`${String(error)}\n${member.lastLines()}`),
     );
 
-  /** Runs `monitor` with these parameters. Waits until the member logs the command that sets rebuild=yes. */
+  /**
+   * Runs the agent's `monitor` action with these resource parameters. Then waits until the member's log tells the
+   * operator how to set rebuild=yes.
+   */
   const explains = async (member: AgentMember, parameters: Parameters): Promise<void> => {
     member.parameters = parameters;
     await member.run('monitor');

@@ -57,7 +57,7 @@ describe('how the agent stops PostgreSQL', () => {
       try {
         process.kill(receiver, name);
       } catch {
-        // The primary has stopped, so the walreceiver has already exited.
+        // Ignore the error: the walreceiver exits once the primary has stopped, so the process may be gone.
       }
     };
     signal('SIGSTOP');

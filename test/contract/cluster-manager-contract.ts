@@ -7,8 +7,8 @@ import { eventually } from '../support/eventually.js';
 /** The cluster manager, as seen from one host of the cluster. */
 export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
   /**
-   * Watches the cluster with `follow()`, and returns the first `count` reports from `follow()`. Also calls `hint()`
-   * once with each possible hint. A hint tells the cluster manager which change pgcm expects next.
+   * Calls `follow()`, which reports the state of the cluster repeatedly, and returns the first `count` reports.
+   * Meanwhile, sends every kind of hint once. (A hint adjusts how often pgcm polls the cluster manager.)
    */
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
@@ -26,8 +26,9 @@ const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 /**
  * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy. A view is what
  * the cluster manager reports: the primary, the state and address of each member, and whether there is a quorum.
- * @param requests 'withdrawn' if a switchover request persists until it is withdrawn, 'short-lived' if it expires
- * within seconds
+ * @param requests how long this cluster manager keeps a switchover request:
+ * - 'withdrawn': until someone withdraws the request
+ * - 'short-lived': for a few seconds
  */
 export function clusterManagerContract(
   cluster: () => Promise<ManagedCluster>,
@@ -68,7 +69,7 @@ export function clusterManagerContract(
     it('contract: every host can withdraw a switchover request by its id', async () => {
       const { primary, others, on } = await cluster();
       const [here, there] = [on(primary), on(others[0] ?? primary)];
-      // Request switchovers to the current primary, so that nothing moves.
+      // The target of these switchovers is already the primary, so nothing moves.
       for (const id of [first, first, second]) await here.switchover(primary, id, never);
       await eventually(async () => (await there.leftovers(never)).length === 2);
       assert.deepEqual((await here.inspect(never)).moves.toSorted(), [first, second]);
@@ -83,7 +84,7 @@ export function clusterManagerContract(
   it('contract: once all switchover requests are withdrawn, no host lists any', async () => {
     const { primary, others, on } = await cluster();
     const [here, there] = [on(primary), on(others[0] ?? primary)];
-    // Request switchovers to the current primary, so that nothing moves.
+    // The target of these switchovers is already the primary, so nothing moves.
     for (const id of [first, second]) await here.switchover(primary, id, never);
     await there.cancelSwitchover(undefined, never);
     for (const manager of [here, there]) {

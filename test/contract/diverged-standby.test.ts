@@ -20,7 +20,7 @@ export const onlyInFullRun =
 /**
  * The old primary's last WAL records reached the standby pg03, but not the standby pg02. Then pg02 was promoted. Now
  * pg03 keeps reconnecting to pg02, and each connection lasts only a few milliseconds. PostgreSQL shows pg03 as
- * "streaming". But pg03 reports that it has more WAL than pg02 has sent.
+ * "streaming". But pg_stat_replication reveals the problem: the flush_lsn of pg03 is ahead of its sent_lsn.
  */
 describe('a standby with WAL that the new primary lacks', () => {
   let servers: EtcdServers;
@@ -53,9 +53,9 @@ describe('a standby with WAL that the new primary lacks', () => {
         async () => (await ask(server, `SELECT pg_last_wal_replay_lsn() >= '${at}'`)) === true,
       );
     };
-    // A standby asks for WAL from the beginning of its current WAL file. The new primary accepts this request only if
-    // the new timeline begins in that same file. So all WAL of this test must fit into one file. There is enough room,
-    // because the base backup has just made PostgreSQL start a new WAL file.
+    // A standby asks for WAL from the beginning of its current WAL file. If that file begins after the timelines
+    // forked, the new primary refuses the request. This test needs the request to be accepted, so all its WAL must fit
+    // into one file. There is enough room, because the base backup has just made PostgreSQL start a new WAL file.
     await last.query('CREATE TABLE t (n int)');
     await has(primary);
     await primary.promote();

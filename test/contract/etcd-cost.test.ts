@@ -11,7 +11,7 @@ import { closeClients, connect, forever } from './etcd-support.js';
 export const onlyInFullRun = 'its measurement takes 15 s';
 
 const proxies = 5;
-/** In this time, each proxy renews its etcd lease several times. It also checks its PgBouncer (every 10 s). */
+/** In this time, each proxy renews its etcd lease several times, and checks its PgBouncer (every 10 s). */
 const observedMs = 15_000;
 
 describe('idle proxies', () => {

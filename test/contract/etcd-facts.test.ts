@@ -69,7 +69,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await newer.read(forever), lost);
     });
 
-    it('is written exactly once together with the route, even if the response from etcd is lost', async () => {
+    it('is written together with the route, and only once, even if the response from etcd is lost', async () => {
       const relay = await Relay.to(servers.member(0).url);
       const topologies = topologiesOf(connect({ endpoints: [relay.url, servers.member(1).url] }));
       await topologies.publish(topologyOf(), undefined, forever);
@@ -123,7 +123,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await idsSince(revision + 1_000n), ['S3']);
     });
 
-    it('lists invalid reports as problems, and removes them later like all old reports', async () => {
+    it('lists invalid reports as problems, and deletes them when they are among the oldest in a full history', async () => {
       const etcd = connect(servers);
       const history = new EtcdHistoryStore(etcd);
       await etcd.put('/pgcm/history/old', 'rubbish', forever);

@@ -51,7 +51,8 @@ describe('how other processes see the failover lock in etcd', () => {
         await program.prints(/^\/master\/[0-9a-f]+$/m);
         return () => program.kill();
       },
-      // Nobody renews this 6 s lease. removeDead() declares the holder dead after 3 s (half the TTL) without renewal.
+      // Simulates a holder that has died: nobody renews this 6 s lease. removeDead() waits 3 s (half the TTL) for a
+      // renewal, and then declares the holder dead.
       dead: async (who) => {
         const { id } = await etcd.grantLease(6, forever);
         await etcd.put(`/master/${id.toString(16)}`, lockHolder.serialise(who), forever, id);

@@ -78,7 +78,7 @@ describe('the failover lock', () => {
     return keys.split('\n').filter((line) => line !== '');
   }
 
-  it("stores its holder in an etcd key that is named like the keys of etcd's own mutex", async () => {
+  it("stores its holder in the key /master/LEASE_ID, which is the key format of etcd's own mutex", async () => {
     const held = await lockOf().acquire(holder, forever);
     const [key, ...others] = await contenders();
     assert.deepEqual(others, []);
@@ -224,7 +224,7 @@ describe('the failover lock', () => {
     assert.equal(held.lost.aborted, true);
     const reason: unknown = held.lost.reason;
     assert.ok(hasCode(reason, 'lock-lost') && !reason.retryable);
-    assert.match(reason.message, /etcd has not confirmed its renewal in time: .*ECONNREFUSED/);
+    assert.match(reason.message, /etcd did not confirm the renewal in time: .*ECONNREFUSED/);
     await assert.rejects(held.release(forever), (error) => hasCode(error, 'unavailable'));
   });
 
@@ -275,7 +275,7 @@ describe('the failover lock', () => {
   }
 });
 
-/** Returns the lease id of the lock holder. Uses `held`, because the order of `keys` does not identify the holder. */
+/** Returns the lease id of the lock holder. Asserts that the holder's key is one of `keys`. */
 function leaseOf(keys: readonly string[], held: HeldLock): string {
   const own = 'key' in held ? String(held.key) : '';
   assert.ok(keys.includes(own));

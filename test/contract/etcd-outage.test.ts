@@ -38,7 +38,9 @@ describe('the etcd client when members fail', () => {
   /** The member that each client uses first. */
   const preferred = (): EtcdMember => servers.member(0);
 
-  it('while etcd has no quorum, moveLeader() does not update heardAt, the time of the last answer from etcd', async () => {
+  it('without quorum, moveLeader() does not update heardAt', async () => {
+    // `heardAt` tells when etcd last worked. A member answers moveLeader() even without quorum, so this answer must not
+    // count.
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -97,8 +99,8 @@ describe('the etcd client when members fail', () => {
       const other = connect({ endpoints: servers.endpoints.slice(1) });
       await hurt(preferred());
       try {
-        // The client also polls the route, but only once a minute. So the new route arrives in time only if the client
-        // notices the failure and switches to another member.
+        // The client also polls the route, but only once a minute, which is too late for this test. To get the new
+        // route sooner, the client must notice the failure and switch to another member.
         await other.put('/master', a, forever);
         await eventually(() => follow.address === a);
         // The client reads the route before it starts a new watch. So address `a` may have come from that read. Write
@@ -115,7 +117,7 @@ describe('the etcd client when members fail', () => {
     });
   }
 
-  it('a watch leaves a frozen member as soon as a read on the same client switches to another member', async () => {
+  it('when a read finds the current member frozen, the watch also switches to another member', async () => {
     const log = new FakeLog();
     const etcd = connect(servers);
     const follow = new Follow(routesOf(etcd, log));
@@ -184,7 +186,8 @@ describe('the etcd client when members fail', () => {
     const follow = new Follow(routesOf(etcd, log));
     await eventually(() => log.of(events.watchStart).length === 1);
     // Freeze the other members, so that the current member loses its quorum. The current member still answers.
-    // By default, it would keep the watch open forever. But the client has asked etcd to require a leader.
+    // By default, it would keep the watch open forever. But the client has asked the member to end the watch when there
+    // is no leader.
     for (const member of servers.members.slice(1)) member.freeze();
     try {
       await eventually(() => log.of(events.watchEnd).length === 1);
@@ -336,8 +339,8 @@ describe('the etcd client when members fail', () => {
 });
 
 /**
- * Retries a write until etcd accepts it. Use a separate client for `etcd`, not the client under test. Otherwise, the
- * write could make the client under test reconnect sooner than usual.
+ * Retries a write until etcd accepts it. Do not pass the client under test to this function: the write could make that
+ * client reconnect sooner than usual.
  */
 async function written(etcd: Etcd, address: string): Promise<void> {
   await eventually(

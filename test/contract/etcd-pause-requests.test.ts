@@ -73,7 +73,8 @@ describe('pause requests in etcd', () => {
     const held = await acquire(etcd);
     const requests = requestsOf(etcd);
     await requests.write(pause, held, forever);
-    // Delete the lock's key, but keep the holder from noticing the loss. So etcd itself has to refuse the write.
+    // Test that etcd itself refuses the write. For this, disable the `lost` signal, so that the writer still believes
+    // that it holds the lock. Then delete the lock's key.
     Object.defineProperty(held, 'lost', { value: forever });
     await servers.etcdctl(['del', '/master/', '--prefix']);
     await assert.rejects(requests.write(pause, held, forever), (error) => {

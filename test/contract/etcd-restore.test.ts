@@ -101,7 +101,8 @@ describe('when etcd is restored from a backup while the daemons run', () => {
       proxy.state.kind === 'applied' && proxy.state.route.address === address;
     await eventually(() => leadsTo(PG01));
     const backup = await servers.save();
-    // Advance etcd's revision. The route to pg02 then has a higher revision than anything written after the restore.
+    // Advance etcd's revision before the move to pg02. The restore below resets the revision. So the proxy will get
+    // newer routes with lower revisions than the route to pg02.
     await write(20);
     moveTo(manager, 'pg02');
     await eventually(() => leadsTo(PG02));
@@ -116,7 +117,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     assert.deepEqual(config.writes, [PG01, PG02, PG03], 'clients must never go back to an old primary');
   });
 
-  it('the proxy accepts the lower revision of the restored route, even if the address has not changed', async () => {
+  it('the proxy accepts a restored route that has the same address but a lower revision', async () => {
     await write(20);
     await servers.etcdctl(['put', '/master', PG01]);
     const config = new FakeConfig();
@@ -133,7 +134,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch is refused if it starts later than the current revision + 1, because such a watch would miss changes', async () => {
+  it('a watch may start at the next revision, but not at a later one, because it would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);

@@ -30,7 +30,7 @@ else:
     s.send("\\n".join(sys.argv[1:]).encode())
 `;
 
-/** Runs docker/init.py as PID 1 in new pid and mount namespaces. In the playground, it is the init of each host. */
+/** Runs docker/init.py, the init program of the playground's hosts, as PID 1 in new pid and mount namespaces. */
 export class InitHost {
   readonly folder = mkdtempSync(join(tmpdir(), 'pgcm-init-'));
   readonly say = `python3 ${join(this.folder, 'say.py')}`;

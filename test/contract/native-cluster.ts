@@ -100,7 +100,8 @@ export class NativeCluster {
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
       // Wait until every member has written its status report to etcd. Until then, a newly started pgcm does not know
-      // the other members. If a test stopped the primary now, pgcm might promote the same member again.
+      // the other members. If a test stopped the primary too early, pgcm might promote the old primary again instead of
+      // a standby.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());

@@ -38,7 +38,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby is not promoted while the primary still answers through etcd, but is promoted when the primary crashes', async () => {
+  it('the standby is not promoted while the primary reports to etcd that it is alive, but is promoted after the primary crashes', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

@@ -93,8 +93,8 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await asPgcm('crm_resource', '--cleanup', '--resource', 'msPostgresql', '--node', node);
   await eventually(async () => !(await failures()), { limit: 30_000 });
 
-  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The test cannot use
-  // the real score, `master-pgsql`, because the Stateful agent already sets it. So the test sets `master-other`.
+  // With pgcm's own resource agent, `pgcm supervise` must be allowed to set promotion scores. The real score is
+  // `master-pgsql`, but this test's dummy agent (Stateful) already sets that score. So the test sets `master-other`.
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));

@@ -20,7 +20,7 @@ const release: PauseRequest = { ...pause, phase: 'release', release: 42n };
 export interface PauseRequestsSetup {
   readonly requests: PauseRequests;
   readonly acquire: () => Promise<HeldLock>;
-  /** Takes the failover lock away from its holder, `held`. (This lock allows only one switchover at a time.) */
+  /** Simulates the loss of `held`, the failover lock that `acquire` returned. */
   readonly loseLock: (held: HeldLock) => Promise<void>;
 }
 

@@ -221,8 +221,8 @@ describe("PgBouncer's console", () => {
     await eventually(async () => ((await pool())?.longestWait ?? 0) > 300);
     const seen = await pool();
     assert.ok(seen?.clientsWaiting === 1);
-    // PgBouncer updates its clock only once in each iteration of its main loop. So PgBouncer may record too early a
-    // start time, and report a slightly longer wait than the real one.
+    // PgBouncer updates its clock only once in each iteration of its main loop. So the wait that PgBouncer reports
+    // can be slightly longer than the real wait.
     assert.ok(seen.longestWait <= performance.now() - begun + 50, String(seen.longestWait));
     await bouncer.resume(soon());
     await waiting;

@@ -175,8 +175,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
   });
 
   it('an idle standby does not count as frozen, even if it reports its position rarely', async () => {
-    // An idle standby reports its position only every 10 s, so it could look frozen. To find out, inspect() writes a
-    // WAL record. A healthy standby acknowledges this record at once.
+    // An idle standby reports its position only every 10 s, so it could look frozen. To tell idle from frozen,
+    // inspect() writes a WAL record. A healthy standby acknowledges this record at once.
     for (let i = 0; i < 3; i += 1) assert.equal((await sender()).stale, undefined);
   });
 

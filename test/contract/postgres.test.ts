@@ -29,7 +29,7 @@ describe('the local PostgreSQL of a node', () => {
   });
   afterEach(() => postgres.close());
 
-  it('a probe of a primary returns its timeline, and shows that it accepts writes', async () => {
+  it('probe() reports the timeline of a primary, and that the primary accepts writes', async () => {
     assert.deepEqual(await postgres.state(never), { inRecovery: false });
     assert.deepEqual(await postgres.probe(never), { inRecovery: false, timeline: 1, takesWrites: true });
   });

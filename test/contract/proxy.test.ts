@@ -168,7 +168,7 @@ describe('the proxy with a real PgBouncer', () => {
     await eventually(() => proxy.state.kind === 'failing');
     assert.match(
       String(log.of(events.pgbouncerError)[0]?.['error']),
-      /after RELOAD, .*: it has no database app/,
+      /did not switch to the primary .* after RELOAD: it has no database app/,
     );
     assert.equal(log.of(events.routeApplied).length, 0);
     writeTemplate();

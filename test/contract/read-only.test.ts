@@ -127,7 +127,7 @@ describe('a read-only database entry in a real PgBouncer', () => {
     await Promise.all([writer.end(), reader.end()]);
   });
 
-  it('when no standby is healthy, the entry is removed, or points to the primary if that fallback is configured', async () => {
+  it('is removed when no standby is healthy; with replica-fallback = "primary", it points to the primary instead', async () => {
     views.topology = cluster('pg01', 'pg02', 'pg03');
     await eventually(() => entry() === undefined);
     await eventually(

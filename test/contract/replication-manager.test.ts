@@ -146,8 +146,8 @@ describe('the replication manager with real servers', () => {
   });
 
   it('replaces a lost standby, and never entitles a standby that lacks an acknowledged commit', async (t) => {
-    // Make idle standbys report their WAL position only once a minute. The manager sets the barrier while it replaces a
-    // standby. The manager must then remove the barrier without waiting for the next of these reports.
+    // The manager sets the barrier while it replaces a standby. It must remove the barrier without waiting for a
+    // standby's periodic status report. To test this, make idle standbys report only once a minute.
     await client.query(`ALTER SYSTEM SET wal_receiver_status_interval = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -289,7 +289,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('if an interrupted promotion left the barrier set, first updates the record, and then removes the barrier', async () => {
+  it('removes the barrier that an interrupted promotion left behind, but updates the record first', async () => {
     await setNames(client, 'FIRST 1000 (pgcm_barrier)');
     await confirm();
     manage();

@@ -108,7 +108,7 @@ describe('the probe of the primary', () => {
         await client.query(`ALTER ${setting} RESET default_transaction_read_only`);
         await client.end();
       }
-      // The probe must reconnect to see the RESET, because an existing session keeps the old setting.
+      // The RESET above affects only new sessions. So this check passes only if the probe opens a new connection.
       assert.deepEqual(await probe.find(address, soon()), { kind: 'writes' });
       probe.close();
     });
@@ -225,7 +225,7 @@ describe('the probe of the primary', () => {
     await server.stop();
   });
 
-  it('replaces a dead connection before the current probe times out', async () => {
+  it('if the persistent connection stops answering, the same probe reconnects and still succeeds', async () => {
     const relay = await Relay.to(primary.port);
     const { port } = relay;
     const probe = new PostgresRouteProbe({

@@ -10,7 +10,7 @@ const forever = new AbortController().signal;
 
 /**
  * Tests for each implementation of RouteStore: the store in etcd, and the fake that other tests use. A route is the
- * published address of the primary. `make` returns a store without a route.
+ * published address of the primary. `make` must return an empty store.
  */
 export function routeStoreContract(
   make: () => Promise<{ routes: RouteStore; remove: () => Promise<void> }>,

@@ -113,11 +113,12 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  it('if the data directory cannot be renamed, pgcm overwrites only an unfinished copy, never complete data', async () => {
+  it('if pgcm must copy directly into the data directory, it overwrites incomplete data, but never complete data', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
     await markUnfinished(member.options, 'copy');
+    // With a read-only parent folder, pgcm cannot build the new copy beside the data directory.
     chmodSync(member.folder, 0o500);
     try {
       await copyData();

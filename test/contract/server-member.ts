@@ -79,7 +79,10 @@ export class Member {
     await this.#server?.end(signal);
   }
 
-  /** Promotes this member. Then clears synchronous_standby_names, because pgcm's initial value blocks all commits. */
+  /**
+   * Promotes this member, and clears synchronous_standby_names. On a standby, pgcm gives this setting a value that
+   * would block all commits after the promotion.
+   */
   async promote(): Promise<void> {
     await this.ask('SELECT pg_promote()');
     writeFileSync(join(this.options.dataDirectory, 'standby.signal'), '');

@@ -43,8 +43,8 @@ export function becomeServerUser(): void {
   process.setgroups?.([identity.gid]);
   process.setgid?.(identity.gid);
   process.setuid?.(identity.uid);
-  // PostgreSQL's programs look for passwords and certificates in $HOME. That is still root's home folder, which the
-  // user postgres cannot read.
+  // PostgreSQL's programs look for passwords and certificates in $HOME. After setuid(), $HOME still points to root's
+  // home folder, which the user postgres cannot read.
   process.env['HOME'] = tmpdir();
 }
 

@@ -49,7 +49,7 @@ describe('promoting the local PostgreSQL', () => {
     return two;
   };
 
-  it('the new primary uses the given timeline, and commits wait until synchronous_standby_names is reset', async () => {
+  it('a promotion switches to the given timeline, and blocks all commits until synchronous_standby_names is cleared', async () => {
     const position = await one.server.promote(7, never);
     const flushed = `SELECT pg_current_wal_flush_lsn() >= '${formatPosition(position)}'`;
     assert.equal(await one.member.ask(flushed), true);
@@ -158,7 +158,7 @@ describe('promoting the local PostgreSQL', () => {
     }
   });
 
-  it('the new primary writes the checkpoint that pg_rewind needs, once commits are no longer blocked', async () => {
+  it('after a promotion, pgcm waits until commits are possible, and then makes the checkpoint that pg_rewind needs', async () => {
     const timeline = 'SELECT timeline_id FROM pg_control_checkpoint()';
     await one.server.promote(3, never);
     await members.removeBarrier(one.member);

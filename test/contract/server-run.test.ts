@@ -47,8 +47,8 @@ describe('starting and stopping the local PostgreSQL', () => {
     await server.start(undefined, never);
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
-    // pgcm_barrier is the name of a standby that does not exist. So after a promotion, commits block until pgcm changes
-    // synchronous_standby_names.
+    // pgcm sets synchronous_standby_names to pgcm_barrier, a standby that does not exist. If this server is promoted,
+    // its commits wait for that standby until pgcm changes the setting.
     assert.match(String(await member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
     const system = await member.ask('SELECT system_identifier::text FROM pg_control_system()');
     assert.equal(before.systemIdentifier, system);
@@ -217,7 +217,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('before restarting an old primary, pgcm archives pending WAL and removes an unusable timeline history file', async () => {
+  it('when pgcm restarts an old primary, it first archives pending WAL, and removes a leftover .history file', async () => {
     const archive = join(member.folder, 'archive');
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);

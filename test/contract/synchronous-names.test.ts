@@ -58,7 +58,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
     assert.equal(await commit(cluster.server), 'acknowledged');
   });
 
-  it('two connections from standby b satisfy FIRST 2 (b, barrier), but not FIRST 1000 (b)', async () => {
+  it('if standby b connects twice, FIRST 1000 (b) blocks commits, but FIRST 2 (b, unused_name) does not', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await stream(cluster, 'b');
@@ -78,7 +78,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
     assert.match(second.output, /replication slot "b" is active/);
   });
 
-  it('sync_priority is the position in synchronous_standby_names, so it shows which value a walsender has loaded', async () => {
+  it('sync_priority shows whether a walsender has reloaded synchronous_standby_names', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await setNames(cluster.client, 'FIRST 1 (b)');
@@ -88,7 +88,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
   });
 });
 
-/** The sync_priority of each walsender. */
+/** The sync_priority of each walsender: the position of its standby in synchronous_standby_names. */
 async function walsenders(client: Client): Promise<readonly number[]> {
   const { rows } = await client.query<{ sync_priority: number }>(
     `SELECT sync_priority FROM pg_stat_replication WHERE state = 'streaming'`,

@@ -28,8 +28,9 @@ type Reply = readonly [status: number, body: string];
 export class FakePatroni {
   readonly members: readonly FakeMember[];
   /**
-   * A log of the write requests, each with the member that received it. The list omits GET requests, requests with the
-   * body `{}`, and switchovers whose scheduled time had already passed.
+   * A log of the write requests, each with the member that received it. Two kinds of write request are not logged:
+   * - a request with the body `{}`
+   * - a request to schedule a switchover in the past
    */
   readonly changes: { readonly member: string; readonly method: string; readonly body: unknown }[] = [];
   /** The number of GET requests for each member and path. An example of a key is `pg01 /primary`. */

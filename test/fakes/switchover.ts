@@ -21,8 +21,9 @@ import { FakeProxyRegistry, proxyOf } from './proxies.js';
 import { FakeRoutes } from './routes.js';
 
 /**
- * One action that the fake cluster has recorded. It is either a call (to a node, the failover lock or the switchover
- * history) or a proxy's reaction to a pause request.
+ * One action that the fake cluster has recorded. There are two kinds:
+ * - The switchover calls a node, takes or releases the failover lock, or writes to the history.
+ * - A proxy pauses or resumes its clients.
  * Examples: `pause pg01`, `resume pg01 10.77.0.12` and `lock`.
  */
 export type Deed = string;

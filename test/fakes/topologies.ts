@@ -24,7 +24,10 @@ export function topologyOf(primary = 'pg01', parts: Partial<PublishedTopology> =
   };
 }
 
-/** Keeps the published topology in memory, not in etcd. publish() can also publish the address of the primary. */
+/**
+ * Keeps the published topology in memory, not in etcd. If publish() gets a `route`, it also writes this address of the
+ * primary to FakeRoutes.
+ */
 export class FakeTopologies implements TopologyStore {
   current: PublishedTopology | undefined;
   /** If this is set, reads and writes fail with this error. */

@@ -46,8 +46,8 @@ export async function runChecks(
 }
 
 /**
- * Returns the longest time in which the clients of any one PgBouncer got no answer. If the test froze a PgBouncer, the
- * measurement for that PgBouncer starts at the end of the freeze.
+ * Measures, for each PgBouncer, the longest time in which none of its clients got an answer. Returns the maximum. If
+ * the test froze a PgBouncer, the measurement for that PgBouncer starts at the end of the freeze.
  */
 export function longestSilence({ load, faultCase, backAt }: CaseState): number {
   const silences = load.targets.map(({ name }) => {

@@ -34,7 +34,7 @@ export async function evidenceOf(
     .failures()
     .map(
       ({ client, during, message, done }) =>
-        `at ${Math.round(done)} ms (machineClock), a client of the PgBouncer on ${load.targetOf(client)} got an error in the state '${during}': ${message}`,
+        `monotonic time ${Math.round(done)} ms, PgBouncer on ${load.targetOf(client)}, client state '${during}', error: ${message}`,
     );
   parts.push(
     `== clients saw ${failures.length} errors; at most 40 are listed here\n${failures.slice(0, 40).join('\n')}`,

@@ -7,6 +7,8 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  * `holdPointOf` in cases.ts defines at which moment of a step the signal is sent. The tests also verify that the exit
  * status matches the real state of the cluster.
  *
+ * The entries in the table mean:
+ *
  *   0       done
  *   3       refused by the checks, nothing has changed
  *   4       rolled back: the primary was not moved, no client saw an error
@@ -14,17 +16,20 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *   6       done, but a clean-up is still needed
  *   killed  no exit status and no report
  *
- * What happens when each process is killed (SIGKILL) or frozen (SIGSTOP):
+ * Each test kills (SIGKILL) or freezes (SIGSTOP) one of these processes:
  *
- *   command          This is `pgcm failover`. If killed, it reports nothing. If frozen, it loses the failover lock,
- *                    and the result depends on the step. In `check`, it has no lock yet, so it succeeds. From `lock`
- *                    to `pause`, it rolls back. In `pause`, the clean-up may be incomplete, because the lock is gone.
- *                    From `migrate` to `rejoin`, it must not exit with status 0. In `unlock`, the switchover is
- *                    already complete, so status 0 is allowed.
+ *   command          This is `pgcm failover`. If killed, it reports nothing. If frozen, it cannot renew the failover
+ *                    lock, so the lock expires. The result depends on the step in which the command freezes:
+ *                    - `check`: it has not taken the lock yet, so it succeeds.
+ *                    - `lock`, `checkpoint`: it rolls back.
+ *                    - `pause`: it rolls back, but without the lock it may be unable to finish the clean-up.
+ *                    - `migrate` to `rejoin`: it must not exit with status 0.
+ *                    - `unlock`: the switchover is already complete, so status 0 is allowed.
  *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
  *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
  *                    `check` refuses the switchover if a node does not answer. The steps `checkpoint` and `rejoin`
- *                    need the old primary's daemon. The target's daemon verifies that PostgreSQL accepts writes.
+ *                    need `pgcm supervise` on the old primary. The step `migrate` asks `pgcm supervise` on the target
+ *                    whether PostgreSQL accepts writes.
  *   proxy-app        This is `pgcm proxy` on the application host. If killed, it is back after 2 s and handles the
  *                    pause request. If frozen, it cannot confirm a pause or a resume until its watchdog restarts it.
  *                    By then, pause-timeout or resume-timeout has expired.
@@ -80,9 +85,8 @@ export interface Expectation {
 }
 
 /**
- * @param pgcmRunsPostgres true for a native cluster. Normally, the step `release` resumes the clients, but in a native
- * cluster they can resume before that step. So a native cluster may give status 0 even if a daemon freezes during
- * `release`.
+ * @param pgcmRunsPostgres true for a native cluster. In such a cluster, the clients may already have resumed when the
+ * step `release` begins. A daemon that freezes in this step is then no longer needed, so status 0 is also allowed.
  */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);

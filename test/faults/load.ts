@@ -25,7 +25,9 @@ export class Load {
     private readonly program: InsideProgram<LoadRecord>,
   ) {}
 
-  /** `from` sets where the clients run, and which PgBouncers they use. By default, they use every PgBouncer. */
+  /**
+   * @param from `place` is where the clients run. `targets` lists the PgBouncers that they use (by default, all).
+   */
   static async start(
     cluster: Cluster,
     table: string,

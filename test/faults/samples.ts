@@ -37,8 +37,8 @@ export interface PrimaryPeriod {
 
 /**
  * Joins consecutive samples of the same timeline into one period. A sample shows the state at some moment between the
- * query and its answer. A period must cover only time in which the node was certainly a primary. So it starts when the
- * first answer arrives, and ends when the last query is sent.
+ * query and its answer. A period must cover only time in which the node was certainly a primary. So a period starts at
+ * the `answered` time of its first sample, and ends at the `asked` time of its last sample.
  */
 export function primaryPeriods(node: string, samples: readonly Sample[]): readonly PrimaryPeriod[] {
   const periods: PrimaryPeriod[] = [];

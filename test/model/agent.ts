@@ -182,7 +182,7 @@ function monitor({ rules }: World, state: State, id: MemberId): readonly ModelSt
   const { primary, timeline } = state.record;
   const isOther = rules['11-timeline'] && timeline !== timelineOf(memberOf(state, id).postgres.wal);
   if (!rules['11'] || (primary === id && !isOther)) return [];
-  const what = `${nameOf(id)}: the monitor call finds that the record names ${nameOf(primary)} on timeline ${timeline} as the primary, so PostgreSQL is stopped`;
+  const what = `${nameOf(id)}: the agent's monitor call stops PostgreSQL, because the record says that the primary is ${nameOf(primary)} on timeline ${timeline}`;
   return [reliable(what, goneDown(state, id))];
 }
 
@@ -224,8 +224,9 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
 }
 
 /**
- * Removes a diverged member from the list of promotable members, before pg_rewind runs on that member (rule 15). The
- * source for pg_rewind must be a primary whose promotion is confirmed in etcd (rule `9-rewind`).
+ * Prepares pg_rewind on a member whose data has diverged. The agent first removes this member from the record's list of
+ * promotable members (rule 15). The source for pg_rewind must be a primary whose promotion is confirmed in etcd (rule
+ * `9-rewind`).
  */
 export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { rules } = world;

@@ -17,7 +17,7 @@ import { noFaults } from './world.js';
 export interface Arena {
   readonly about: string;
   readonly bounds: Bounds;
-  /** The search has one initial state per item. Each item is the set of members that may be promoted in that state. */
+  /** The initial states of the search. Each state is given as the set of members that may be promoted. */
   readonly entitled: readonly Names[];
   /**
    * If this is true, the search starts after a failover, and does not use `entitled`. In that initial state, the
@@ -212,8 +212,9 @@ export interface Run {
 }
 
 /**
- * Explores a scenario. `without` lists the safety rules to disable. In a native cluster, `pgcm supervise` chooses its
- * next action from the decision table `table`.
+ * Explores a scenario.
+ * @param without the safety rules to disable
+ * @param table the decision table from which `pgcm supervise` chooses its next action (only in a native cluster)
  */
 export function runArena(
   arena: Arena,

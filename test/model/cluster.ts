@@ -46,8 +46,7 @@ export function clusterLiveness(world: World): Liveness<State> {
 
 /**
  * The state after a failover. Member A (index 0) is the new primary. The other members have two commits that A lacks.
- * Clients never got an acknowledgement for these commits, because the old primary was still waiting for A to receive
- * them.
+ * The old primary never acknowledged these commits, because A was its synchronous standby and had not received them.
  */
 export function afterFailover(world: World): State {
   const start = running(world, bit(0));

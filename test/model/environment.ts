@@ -69,8 +69,8 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 
 /**
  * Returns the standbys that stream from this primary and may be promoted. The model checks that they are still
- * promotable after the primary has crashed. The result omits a standby if its removal from the entitlement record has
- * already begun.
+ * promotable after the primary has crashed. A standby is left out if pgcm has already begun to remove it from the
+ * entitlement record.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

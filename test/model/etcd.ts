@@ -13,8 +13,9 @@ import type { Backup, EntitlementRecord, Member, MemberId, State } from './state
  */
 
 /**
- * Returns the state after a successful write. Any other writes still in flight can no longer succeed. `by` is the
- * member that wrote the record. `by` is undefined if the writer never got etcd's answer.
+ * Returns the state after a successful write. Any other writes still in flight can no longer succeed.
+ * @param by the member that wrote the record, if it knows that the write succeeded. Undefined if etcd's answer never
+ * reached the writer.
  */
 export function written(state: State, record: EntitlementRecord, by?: MemberId): State {
   const { backup } = state;

@@ -171,7 +171,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.deepEqual(words(finding), []);
   });
 
-  test('a state is not stuck if the recovery steps lead to a goal outside the bounds of the model', () => {
+  test('a state does not count as stuck if only the bounds of the model keep it from a goal', () => {
     const goal = ({ n }: { readonly n: number }) => n === 5;
     const bounded = counter(3, () => true);
     const stuck = { shouldRecover: () => true, goal, recovery: bounded.steps };

@@ -35,7 +35,8 @@ export interface Liveness<S> {
   readonly goal: (state: S) => boolean;
   /**
    * Like Model.steps, but with the bounds of the model relaxed, for example to allow more PostgreSQL timelines. A state
-   * may look stuck merely because of the bounds. So the search tries these steps before it reports a state as stuck.
+   * may look stuck merely because of the bounds. So a state is reported as stuck only if it cannot reach a `goal`
+   * state with the relaxed bounds either.
    */
   readonly recovery: (state: S) => readonly Step<S>[];
 }
@@ -161,7 +162,7 @@ class Search<S extends object> {
       const step = this.model.steps(state).find(({ next }) => this.numberOf(next) === wanted);
       if (step === undefined)
         throw new Error(
-          'cannot reconstruct the steps, because the model is not pure: one state has different steps each time',
+          'cannot reconstruct the steps, because Model.steps returned different steps for the same state',
         );
       steps.push(step);
       state = step.next;

@@ -5,11 +5,13 @@ import type { IntList } from './int-list.js';
 const maxRecoveryStates = 200_000;
 
 /**
- * Finds the first state from which the cluster should recover, but cannot. This takes two searches. The first search
- * goes backwards from all working states (the states that satisfy `liveness.goal`). It follows only events that are
- * guaranteed to happen. So the cluster can recover from every state that this search reaches. The other states might be
- * stuck merely because the model has limits, such as a maximum number of timelines. So the second search goes forwards
- * from each of these states, with higher limits.
+ * Finds the first state from which the cluster should recover, but cannot. This takes two searches. Both follow only
+ * `reliable` events: events that are guaranteed to happen eventually, such as a restart of PostgreSQL.
+ *
+ * 1. The first search goes backwards from all working states (the states that satisfy `liveness.goal`). The cluster can
+ *    recover from every state that this search reaches.
+ * 2. The model has limits, such as a maximum number of timelines. They can make the first search miss a state.
+ *    So the second search raises the limits, and goes forwards from each missed state.
  */
 export function findStuck<S>(
   all: readonly S[],

@@ -102,8 +102,9 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * `manager` belongs to a frozen supervise process, and has lost its PostgreSQL session. So it can only have an effect
- * if it is about to write the entitlement record to etcd. Returns `manager` in that case, and otherwise undefined.
+ * Takes the replication manager of a frozen supervise process. This manager has lost its PostgreSQL session, so it can
+ * no longer change PostgreSQL. But it can still write to etcd when the process resumes. Returns `manager` if it is
+ * about to write the entitlement record to etcd, and otherwise undefined.
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

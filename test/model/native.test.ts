@@ -18,7 +18,7 @@ const noTime =
   'this row only delays a promotion. The model has no clock: it tries competing promotions in every order';
 const sameAction = 'the catch-all row has the same action. This row only reports a more precise reason';
 const streams =
-  'in the model, a member without data receives everything from the primary, like any other standby';
+  'in the model, an empty member needs no base backup: it gets all data by streaming from the primary';
 
 const absences: Record<DecisionName, Absence> = {
   maintenance: outside,

@@ -39,8 +39,8 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A step that is based on a wrong view is not guaranteed to happen. Mark it as merely `possible`, so that the
-    // cluster's recovery cannot rely on it.
+    // A step that is based on a wrong view is not guaranteed to happen. Mark it as `possible` instead of `reliable`:
+    // the cluster must be able to recover without this step.
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -75,9 +75,10 @@ interface Possible {
 }
 
 /**
- * The views that the member can have of this state. The true views come first. There are two kinds of wrong view. In
- * the first, the member believes that a working primary is lost. In the second, the member sees a switchover request.
- * This counts as wrong, because the cluster must be able to recover without a switchover.
+ * The views that the member can have of this state. The true views come first. Two other kinds of view follow, with
+ * `isTrue: false`, because the cluster must be able to recover without them:
+ * - The member wrongly believes that a working primary is lost.
+ * - The member sees a switchover request. Such a request may never come.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;

@@ -114,8 +114,8 @@ function noticeLoss(state: State, id: MemberId, standby: MemberId): readonly Mod
 }
 
 /**
- * Connects the standby `id` to `primary`, if possible. A standby uses the first member that accepts writes, so it may
- * connect to an old primary.
+ * Connects the standby `id` to `primary`, if possible. In the model, a standby can connect to any member that runs
+ * as a primary, even to an old primary.
  */
 function connect({ rules }: World, state: State, id: MemberId, primary: MemberId): readonly ModelStep[] {
   const [own, its] = [memberOf(state, id).postgres, memberOf(state, primary).postgres];

@@ -10,8 +10,8 @@ import { commitsIn, lettersOf, timelineOf } from './wal.js';
  * @returns a description of the violation, or undefined if there is none
  */
 export function broken(state: State): string | undefined {
-  // After etcd was restored from a backup, its list of promotable members may be outdated. That is harmless until a
-  // member acts on the list, so skip the checks until the next write to etcd.
+  // After etcd was restored from a backup, its list of promotable members may be outdated. The outdated list is
+  // harmless until a member acts on it by writing to etcd. So skip the checks until the next write.
   if (state.distrust !== 0) return undefined;
   return lost(state) ?? wronglyEntitled(state) ?? needlesslyWithdrawn(state);
 }
@@ -46,7 +46,7 @@ function needlesslyWithdrawn({ record, members }: State): string | undefined {
   for (const [id, { postgres }] of members.entries()) {
     const withdrawn = postgres.standbysAtCrash & ~record.entitled;
     if (record.primary !== id || withdrawn === 0) continue;
-    return `${namesText(withdrawn)} was streaming from ${nameOf(id)} when ${nameOf(id)} died, but may not be promoted any more`;
+    return `${namesText(withdrawn)} was streaming from ${nameOf(id)} when ${nameOf(id)} died, but has lost the right to be promoted`;
   }
   return undefined;
 }

@@ -16,7 +16,7 @@ interface Absence {
 
 const entitledWithout = /an acknowledged commit is missing on [A-D], which may be promoted/;
 const lostByPrimary = /an acknowledged commit is missing on the confirmed primary [A-D]/;
-const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but may not be promoted any more/;
+const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but has lost the right to be promoted/;
 
 /**
  * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. This table names the

@@ -32,8 +32,8 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
   const { stage, fresh, session, position } = manager;
   switch (stage) {
     case 'idle':
-      // With rule 5 (rules.ts), `pgcm supervise` opens a new PostgreSQL session to check for lost standbys, so its old
-      // session is irrelevant.
+      // Forget the open PostgreSQL session of `pgcm supervise`. Under rule 5 (rules.ts), this session is not used
+      // again, because each check for disconnected standbys opens a new one.
       return session && rules['5'] ? idle : manager;
     case 'closing':
     case 'altered':
@@ -80,8 +80,8 @@ function simplifiedAgent(
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;
-  // The WAL of a destroyed host matters only if rule 10 is off. Without that rule, a promotion needs the shutdown
-  // checkpoint from the old primary's WAL.
+  // Forget the WAL of a destroyed host, unless rule 10 is off. If the rule is off, a standby is promoted only if it has
+  // the old primary's shutdown checkpoint. To check this, the model needs the old primary's WAL.
   const wal = lost && rules['10'] ? '' : postgres.wal;
   if (names === postgres.names && wal === postgres.wal) return postgres;
   return { ...postgres, names, wal };

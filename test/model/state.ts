@@ -11,8 +11,8 @@ export const nobody = -1;
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
- * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker barrier.
- * That barrier only adds a dummy standby name to the list: FIRST n (names, barrier).
+ * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker form:
+ * FIRST n (names, dummy). Here n is the number of entries in the list, and `dummy` is a standby that never connects.
  */
 export const barrier: Names = 128;
 
@@ -70,12 +70,14 @@ export interface Postgres {
 /**
  * The replication manager in `pgcm supervise` on a primary. It changes the set of promotable standbys in stages:
  * - idle: no change is in progress
- * - closing: the barrier is set, but synchronous_standby_names still contains the old names
- * - altered: the barrier and the new names are set; the manager checks that a test commit blocks
+ * - closing: synchronous_standby_names is the barrier with the old standby names: FIRST 1000 (old names)
+ * - altered: the setting is now FIRST 1000 (new names); the manager checks that a test commit blocks
  * - proven: the barrier works; the manager writes the record once the new standby has flushed enough WAL
  * - recorded: the record is written; the manager must still make synchronous_standby_names match it
- * - rollback: etcd did not answer a write, so the manager rereads the record (only if rule 1 in rules.ts is off)
- * - unrecorded: synchronous_standby_names is changed, but the record is not written yet (only if rule 4 is off)
+ *
+ * Two more stages occur only if a safety rule (rules.ts) is switched off:
+ * - rollback (without rule 1): etcd did not answer a write, so the manager rereads the record
+ * - unrecorded (without rule 4): synchronous_standby_names is changed, but the record is not written yet
  */
 export interface Manager {
   readonly stage: 'idle' | 'closing' | 'altered' | 'proven' | 'recorded' | 'rollback' | 'unrecorded';
@@ -119,8 +121,8 @@ export interface Member {
 export interface State {
   readonly record: EntitlementRecord;
   /**
-   * A sorted list of the writes that etcd has not answered. Any of them may still take effect, unless another write
-   * succeeds first.
+   * A sorted list of the writes that etcd has not answered. Each one may still take effect later, but only as long as
+   * no other write to the record has succeeded.
    */
   readonly late: readonly EntitlementRecord[];
   readonly members: readonly Member[];
@@ -137,8 +139,8 @@ export interface State {
 export interface Backup {
   readonly record: EntitlementRecord;
   /**
-   * The members that have seen a newer record than this backup. They have stored the version number of that newer
-   * record outside etcd.
+   * The members that have seen a newer record than the one in this backup. They remember its version number outside
+   * etcd, so they will notice if this backup is restored.
    */
   readonly newer: Names;
 }

@@ -46,15 +46,16 @@ export class Supervise {
   }
 
   /**
-   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier must be in effect first. So
-   * synchronous_standby_names never gets the new standby without the barrier.
+   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier must be in effect first. So whenever
+   * this method adds the standby to synchronous_standby_names, the new value also contains the barrier.
    */
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
     if (count(standbys) > this.world.bounds.standbys) return [];
     // With several synchronous standbys, set the barrier first and the names later. Walsenders reload the setting at
-    // different times. Without this order, a walsender that still uses FIRST 2 (B, C) could count the new standby D in
-    // place of C.
+    // different times. Suppose that one change set the barrier and also added standby D. D's walsender reloads first,
+    // so D now counts as synchronous. B's walsender still uses FIRST 2 (B, C). It could then release a commit that B
+    // and D have, but C does not.
     const closes = this.seesCopies() && !this.isClosed();
     const names = (closes ? this.member.postgres.names : standbys) | barrier;
     const stage = closes ? 'closing' : 'altered';
@@ -130,7 +131,11 @@ export class Supervise {
     return this.world.rules['3-copies'] && this.world.bounds.standbys > 1;
   }
 
-  /** Whether no walsender can release commits, and the walsenders of removed standbys have loaded the new list. */
+  /**
+   * Returns true if both conditions hold:
+   * - No walsender can release commits.
+   * - The walsenders of removed standbys have loaded the new list.
+   */
   private isSettled(): boolean {
     const { wanted } = this.manager;
     const counts = ({ names, standby }: Walsender) => !has(wanted, standby) && has(names, standby);

@@ -24,11 +24,12 @@ test('a standby that is not in synchronous_standby_names releases no commit', ()
   assert.equal(releasedUpTo(rules, [walsender(c, B, 9)]), none);
 });
 
-test('a standby with two walsenders counts twice', () => {
+test('a standby that is connected twice counts as two synchronous standbys', () => {
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 4), walsender(b, B | C, 5)]), 4);
 });
 
-test('during a reload, the newly listed standby D counts towards the old setting FIRST 2 (B, C)', () => {
+test('while a reload adds standby D to FIRST 2 (B, C), B and D can release a commit without C', () => {
+  // The walsender of B still has the old setting. The walsender of D already has the new one.
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
   assert.equal(releasedUpTo(rules, [older, newcomer]), 4);
@@ -39,7 +40,8 @@ test('during a reload, the newly listed standby D counts towards the old setting
   );
 });
 
-test('two walsenders of one standby can satisfy FIRST 2 (standby, unknown_name), but not FIRST 1000 (standby)', () => {
+test('if standby B is connected twice, FIRST 1000 (B) blocks commits, but FIRST 2 (B, dummy) does not', () => {
+  // To block commits, pgcm sets FIRST 1000 (B). Without the rule `3-count`, it would set FIRST 2 (B, dummy).
   const twice = [walsender(b, B | barrier, 4), walsender(b, B | barrier, 5)];
   assert.equal(releasedUpTo(rules, twice), none);
   assert.equal(releasedUpTo(rulesWithout('3-count'), twice), 4);

@@ -14,9 +14,9 @@ export const none = -1;
  * Returns the WAL position up to which PostgreSQL releases the commits that wait for synchronous standbys. In this
  * model, synchronous_standby_names has the form FIRST n (...), with exactly n names in the list.
  *
- * PostgreSQL does not check that every listed standby is connected. Each walsender has its own copy of the setting. A
- * walsender is a *candidate* if its copy lists its standby. A standby with two walsenders can therefore count twice.
- * Each candidate decides on its own:
+ * PostgreSQL does not check that every listed standby is connected. It counts walsenders instead, so a standby with two
+ * walsenders can count twice. Each walsender has its own copy of the setting. A walsender is a *candidate* if this copy
+ * contains the name of the standby that it serves. Each candidate decides on its own:
  * - It sorts all candidates by sync_priority, and takes the first n.
  * - If there are fewer than n, or if it is not among them, it releases nothing.
  * - Otherwise it releases commits up to the lowest flush position of these n candidates.
@@ -28,9 +28,9 @@ export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): nu
   let released = none;
   for (const own of walsenders) {
     if (!has(own.names, own.standby)) continue;
-    // To block all commits, pgcm sets FIRST 1000 (names). Without the rule `3-count` (see rules.ts), pgcm would only
-    // add a dummy standby name, as in FIRST 2 (b, barrier). That is not enough: two connections from standby b would
-    // satisfy FIRST 2.
+    // To block all commits, pgcm sets FIRST 1000 (names). This is the rule `3-count` in rules.ts. If the rule is off,
+    // the model only adds the name of a standby that never connects, as in FIRST 2 (b, dummy). Then commits can still
+    // get through, because two connections from standby b satisfy FIRST 2.
     if (rules['3-count'] && (own.names & barrier) !== 0) continue;
     const first = candidates(walsenders, own).slice(0, count(own.names));
     if (first.length < count(own.names) || !first.includes(own)) continue;
@@ -46,7 +46,7 @@ function candidates(walsenders: readonly Walsender[], own: Walsender): readonly 
     .sort((a, b) => place(a) - place(b) || isOwn(b) - isOwn(a) || b.flushed - a.flushed);
 }
 
-/** The position of a standby in its walsender's copy of synchronous_standby_names, like sync_priority. */
+/** Models sync_priority: the standby's position in synchronous_standby_names, as this walsender sees it. */
 function place({ names, standby }: Walsender): number {
   return count(names & ((1 << standby) - 1));
 }

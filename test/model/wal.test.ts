@@ -17,10 +17,7 @@ test('a standby can stream if its timeline and position are in the history of it
   assert.ok(canStream('', 'ab2c'));
   assert.ok(canStream('ab', 'ab2c'));
   assert.ok(canStream('ab2', 'ab2c'));
-  assert.ok(
-    !canStream('abx', 'ab2c'),
-    'the standby has more WAL than the source had when the source was promoted',
-  );
+  assert.ok(!canStream('abx', 'ab2c'), 'the standby has WAL beyond the point where the source was promoted');
   assert.ok(!canStream('ab3', 'ab2c'), 'the source does not know the timeline of the standby');
   assert.ok(!canStream('ab2cd', 'ab2c'), 'the standby is ahead of the source');
 });

@@ -19,7 +19,7 @@ export interface Meaning {
   readonly parameters: Pairs;
   readonly meta: Pairs;
   readonly clone: Pairs;
-  /** The settings of each operation. A key consists of the operation's name, interval and optional role. */
+  /** The settings of each operation. The keys have the form `NAME INTERVAL [ROLE]`. */
   readonly operations: Readonly<Record<string, Pairs>>;
 }
 
@@ -210,7 +210,8 @@ export function agentDefaults(): Pairs {
 }
 
 /**
- * The timeouts recommended in the agent's meta-data. Pacemaker's old role name Master is replaced by Promoted.
+ * The timeouts recommended in the agent's meta-data. The result uses the role name Promoted instead of the old
+ * name Master.
  */
 export function agentTimeouts(): Pairs {
   const actions = at(metaData(), 'resource-agent', 'actions', 'action') as readonly Pairs[];

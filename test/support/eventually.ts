@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
  * limit is generous, because a test must also pass on a slow machine.
  *
  * Between two checks, this function pauses for a few milliseconds. After a slow check, it pauses for twice as long as
- * that check took. Otherwise, expensive checks would slow down the very work that the test is waiting for.
+ * that check took. This leaves CPU time for the work that the test is waiting for.
  */
 export async function eventually(
   check: () => boolean | Promise<boolean>,

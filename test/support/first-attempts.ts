@@ -11,7 +11,8 @@ const hints: readonly ClusterHint[] = [
 
 /**
  * Returns the results of the first `count` attempts to read the cluster state. Each result is a state or an error.
- * Meanwhile, this function sends every kind of hint once. (A hint adjusts how often pgcm polls the cluster manager.)
+ * A hint adjusts how often pgcm polls the cluster manager. This function sends every kind of hint once, and then waits
+ * for the results.
  */
 export async function firstAttempts(
   manager: Pick<ClusterManager, 'follow' | 'hint'>,

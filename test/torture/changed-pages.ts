@@ -22,8 +22,8 @@ const changeOldRows = `
 
 /**
  * Cuts the primary off from all other nodes. Then updates old_rows on the isolated primary, and makes PostgreSQL write
- * the changed pages to disk. The new primary never gets these changes, and its WAL does not overwrite these pages. So
- * the old primary needs pg_rewind or a new base backup.
+ * the changed pages to disk. The new primary never gets these changes. Nobody updates old_rows on the new primary, so
+ * replaying its WAL would not repair these pages. The old primary needs pg_rewind or a new base backup to rejoin.
  */
 export async function changedPages(site: Site): Promise<ActiveFault | undefined> {
   const primary = await site.primary();

@@ -31,8 +31,8 @@ const claimMs = 8_000;
 const unconfirmedMs = 1_000;
 
 /**
- * Kills PostgreSQL on the entitled standby, which is the synchronous standby that etcd lists as promotable. Waits up to
- * 4 s for pgcm to update the entitlement record. Then cuts the power of the primary.
+ * Kills PostgreSQL on the synchronous standby. The entitlement record in etcd lists this standby as promotable, so pgcm
+ * must update the record. This function waits up to 4 s for the update, and then cuts the power of the primary.
  */
 export async function powerAtChange(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -89,12 +89,12 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
   const primary = await site.primary();
   const entitled = await entitledStandby(site, primary, fault.draws[0] ?? 0);
   if (primary === undefined || entitled === undefined) return undefined;
-  // Later, the diverged standby must connect to the new primary. That works only if the timelines fork in the standby's
-  // last WAL file. So start a new WAL file now: then the fork and all WAL after it fit into one file.
+  // The diverged standby can connect to the new primary only if the standby's last WAL file contains the point where
+  // the new timeline forks off. So start a new WAL file now, which has room for all WAL that the test writes below.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
   // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer,
-  // pg_stat_replication shows the standby as `streaming`. To prolong this misleading state, write some WAL now, and
-  // throttle the future primary's network.
+  // pg_stat_replication shows the standby as `streaming`, so pgcm could mistake it for a healthy standby. To make the
+  // transfer take longer, write some WAL now, and throttle the future primary's network.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);

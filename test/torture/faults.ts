@@ -21,6 +21,7 @@ export async function startFault(
 ): Promise<ActiveFault | undefined> {
   const { kind } = fault;
   const [draw = 0] = fault.draws;
+  // docs/torture.md describes each kind of fault. In these names, "power" means a power loss.
   switch (kind) {
     case 'power primary':
       return cutPower(site, [await site.primary()], fault);
@@ -47,6 +48,7 @@ export async function startFault(
     case 'changed pages':
       return changedPages(site);
     case 'power at a change':
+      // The primary loses power just after a standby was removed from the entitlement record.
       return powerAtChange(site, fault);
     case 'stale successor':
       return staleSuccessor(site, fault);

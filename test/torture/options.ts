@@ -12,19 +12,19 @@ overlapping faults. After each series, the cluster must recover without help. Th
 acknowledged row still exists, and that two primaries never acknowledged writes at the same time (docs/torture.md).
 A failed check is called a violation.
 
-Options (default values are in parentheses)
-  --minutes N    cause faults for N minutes (10); on a slow machine, the run may take twice as long
+Options
+  --minutes N    cause faults for N minutes (default: 10); on a slow machine, the run may take twice as long
   --seed N       seed that decides which faults happen; reuse the seed of an earlier run to replay its faults;
                  the default is random
-  --cluster KIND cluster manager: pacemaker or native (pacemaker); native has no fencing
+  --cluster KIND cluster manager: pacemaker (default) or native; native has no fencing
   --fencing off  test a cluster without fencing (by default, a Pacemaker cluster has fencing)
-  --agent NAME   resource agent that runs PostgreSQL: pgcm or stock (pgcm)
+  --agent NAME   resource agent that runs PostgreSQL: pgcm (default) or stock
   --opener KIND  start each series with this kind of fault; --list shows the possible kinds
   --plant NAME   put a bug into a copy of pgcm, to check that the test finds it; --list shows all bugs
   --list         list the kinds of faults, and the bugs for --plant
-  --out FOLDER   folder for the log of events (dist/torture); after a violation, the test also copies the logs of all
-                 hosts to this folder
-  --name NAME    name of the playground (torture)
+  --out FOLDER   folder for the log of events (default: dist/torture); after a violation, the test also copies the logs
+                 of all hosts to this folder
+  --name NAME    name of the playground (default: torture)
   --keep         keep the cluster after a violation
   --help         show this text
 

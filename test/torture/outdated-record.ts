@@ -16,7 +16,7 @@ const nobodyMs = 5_000;
  * promoted. The cluster must be healthy when the test begins. The steps are:
  * - Back up etcd.
  * - Stop a standby that the record lists, so that this standby misses some commits.
- * - Restore the backup, and start the standby again. The record now wrongly lists this standby.
+ * - Restore the backup, and start the standby again. The restored record wrongly lists this standby as promotable.
  * - Cut the power of the primary. pgcm must not promote any member.
  * - Run `pgcm adopt` on the second standby, which has every commit. The command writes a new record.
  *
@@ -77,8 +77,8 @@ async function restoreOldRecord(site: Site, { primary, removed, successor }: Mem
 }
 
 async function promotedOf(site: Site, names: readonly string[]): Promise<string | undefined> {
-  // A wrongly promoted member might have stopped by now, so pg_is_in_recovery() could miss it. So first check which
-  // node acknowledged the latest write. The old primary is off, so site.primary() can only return a new one.
+  // A wrongly promoted member might have stopped by now, and would then not answer pg_is_in_recovery(). So first ask
+  // site.primary() which node acknowledged the latest write. It ignores the old primary, whose host is switched off.
   const acknowledged = await site.primary();
   if (acknowledged !== undefined) return acknowledged;
   for (const name of names) if ((await isInRecovery(site, name)) === 'f') return name;
@@ -89,8 +89,8 @@ async function promotedOf(site: Site, names: readonly string[]): Promise<string 
  * Retries `pgcm adopt` until it succeeds. The command fails for the first few seconds, because etcd still shows the old
  * primary as running.
  *
- * Each attempt gets a long timeout, so that it does not time out after it has written the record. All retries would
- * then fail, because `pgcm adopt` refuses to replace a valid record.
+ * Each attempt gets a long timeout. With a short one, an attempt could write the record and then time out. Every retry
+ * would fail after that, because `pgcm adopt` refuses to replace a valid record.
  */
 async function adopt({ cluster }: Site, node: string): Promise<void> {
   const argv = asPostgres('pgcm', 'adopt', node);

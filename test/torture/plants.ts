@@ -118,7 +118,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'claim-without-asking',
-    says: 'a member that wants to become the primary does not ask the other members whether the entitlement record is outdated',
+    says: 'a member trusts the entitlement record and becomes the primary, without asking the others for a newer record',
     clusters: ['native'],
     edits: [
       {

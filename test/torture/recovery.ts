@@ -16,8 +16,8 @@ const withoutOneMs = 30_000;
  */
 const recoveryMs = 60_000;
 /**
- * Used instead of `recoveryMs` if Pacemaker runs the stock `pgsql` agent. With this agent, recovery takes longer: an
- * old primary cannot start until the test has deleted the agent's lock file.
+ * Used instead of `recoveryMs` if Pacemaker runs the stock `pgsql` agent. This agent leaves a lock file on the old
+ * primary. Recovery takes longer, because the old primary cannot start until the test has deleted that file.
  */
 const stockRecoveryMs = 180_000;
 

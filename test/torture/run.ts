@@ -27,8 +27,9 @@ const followMs = 250;
 const quickSwitchOnMs = 1_000;
 const minFaultsPerMinute = 6;
 /**
- * A run of at least this many minutes must include every kind of fault. Runs with `--opener` are exempt, because that
- * option starts every storm (burst of faults) with the same fault.
+ * A run of at least this many minutes must include every kind of fault. Runs with `--opener` are exempt. Some kinds can
+ * occur only as the first fault of a storm (burst of faults), and `--opener` makes every storm start with the same
+ * kind.
  */
 const minutesForAll = 10;
 
@@ -126,7 +127,7 @@ class TortureRun {
   /** Reports a violation if there were too few faults, or too few kinds of faults. Such a run proves nothing. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
-    // Use the requested duration, not the elapsed time, so that an extended run does not need more faults.
+    // The minimum depends on the requested duration, not on the elapsed time. So extending a run does not raise it.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
     const missing =

@@ -30,9 +30,10 @@ const [fewest, most] = [11, 13];
 const openingMs = 6_000;
 
 /**
- * Plans the faults. The same seed and options give the same plan, unless again() reschedules faults that a storm has
- * skipped. Each storm starts with an opener: a fault that can be injected only while the cluster is still healthy. The
- * other kinds of faults are dealt like a shuffled deck of cards: every kind is used once before any is repeated.
+ * Plans the faults. The same seed and options give the same plan. There is one exception: if a storm has to skip a
+ * fault, again() adds that fault to a later storm. Each storm starts with an opener: a fault that can be injected only
+ * while the cluster is still healthy. The other kinds of faults are dealt like a shuffled deck of cards: every kind is
+ * used once before any is repeated.
  */
 export class FaultSchedule {
   readonly #random: Random;
@@ -87,7 +88,7 @@ export class FaultSchedule {
   #plan(kind: FaultKind, from: number, to: number): PlannedFault {
     const at = this.#random.between(from, to);
     const [least, longest] = spanOf(kind);
-    // Very short faults are as dangerous as long faults, so more than a third of all faults are very short.
+    // Make more than a third of the faults very short, because short faults are as dangerous as long ones.
     const span = this.#random.next() < 1 / 3 ? this.#random.between(0, 0.15) : this.#random.next();
     const draws = Array.from({ length: 8 }, () => this.#random.next());
     return { at, kind, lasts: least + (longest - least) * span, draws };

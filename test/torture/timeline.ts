@@ -8,7 +8,7 @@ const stallMs = 1_000;
 export class Timeline {
   readonly #start = machineClock();
   readonly #seen: { count: number; last: number; errors: number; told: boolean };
-  /** The primaries that have acknowledged writes so far. Each is stored as the log message that announced it. */
+  /** One entry for each primary so far, such as "10.77.0.11 acknowledges writes on timeline 2". */
   readonly #primaries = new Set<string>();
   #primary = '';
   #isDouble = false;
@@ -55,7 +55,7 @@ export class Timeline {
     }
   }
 
-  /** Logs each new primary. If an earlier primary acknowledges writes again (split brain), logs that only once. */
+  /** Logs each new primary. Also logs the first split brain, in which a former primary acknowledges writes again. */
   #newPrimary(at: number, primary: string): void {
     if (!this.#primaries.has(primary)) this.#write(at, primary);
     else if (!this.#isDouble) {

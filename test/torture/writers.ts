@@ -87,7 +87,10 @@ export class Writers {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
-  /** Like silent(), but counts an acknowledged write only if the client sent it at `moment` or later. */
+  /**
+   * Finds the clients with no acknowledged write, ignoring writes that were sent before `moment`. Returns the name of
+   * each client's target.
+   */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);
   }

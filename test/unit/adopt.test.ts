@@ -66,7 +66,7 @@ describe('pgcm adopt', () => {
     assert.ok(counter > 42);
     assert.ok(
       highest > 8,
-      `the highest timeline in the new record is ${highest}, but must exceed timeline 8 of the member list in etcd`,
+      `etcd already knows timeline 8, so the highest timeline in the new record must be above 8, but it is ${highest}`,
     );
     assert.ok(store.topologyRemoved);
     assert.ok(said.some((line) => line.startsWith('pg02: the node is offline, and no program listens')));
@@ -79,7 +79,7 @@ describe('pgcm adopt', () => {
     assert.match(said.at(-2) ?? '', /would write this record: primary pg01 on timeline 5/);
   });
 
-  it('replaces a record that is older than the last one this node saw, or that belongs to another cluster', async () => {
+  it('replaces the record in etcd if this node has seen a newer record, or if the record belongs to another cluster', async () => {
     store.put({ ...healthy, counter: 41 });
     await adopt(options, never);
     assert.equal(store.record.primary, 'pg01');

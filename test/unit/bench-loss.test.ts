@@ -48,7 +48,7 @@ function loss(changes: Partial<LossResult> = {}): LossResult {
 }
 
 describe('the benchmark results for the loss of a primary', () => {
-  it('split the write stall into "manager" (before the promotion) and "overhead" (the rest)', () => {
+  it('split the time without writes into the time that the cluster manager needed, and the remaining overhead', () => {
     const { stall, manager, overhead, maxWait } = lossFigures(loss());
     assert.deepEqual(
       { stall, manager, overhead, maxWait },

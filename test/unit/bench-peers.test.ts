@@ -61,7 +61,7 @@ describe('the table that compares the failover tools', () => {
     const run = peerRun(observation);
     const figures = summarisePeer([run, { ...run, stall: 330, errors: 0 }]);
     assert.deepEqual(table('switchover', [{ title: 'one', figures }]), [
-      '| planned switchover | no write for | slowest write | errors | most for one client | lost | in doubt |',
+      '| planned switchover | no write for | slowest write | errors | most errors for one client | lost | in doubt |',
       '| --- | ---: | ---: | ---: | ---: | ---: | ---: |',
       '| one | 1.17 s (0.33–2.01) | 0.10 s | 2 (0–3) | 2 | 2 | 2 |',
     ]);
@@ -116,7 +116,7 @@ describe('a client that chooses its host', () => {
     await assert.rejects(firstWritable(['b', 'a'], standbys.open), /a is gone/);
   });
 
-  it('gets the addresses of all nodes, in the order given', () => {
+  it('is configured with the addresses of all nodes, in the order of the node list', () => {
     assert.deepEqual(multiHost([pg(1), pg(2), pg(3)], 9), [
       {
         ...{ name: 'pg01,pg02,pg03', host: '10.77.0.11', port: 5432, clients: 9 },

@@ -39,7 +39,7 @@ describe('the results of the benchmark with many proxies', () => {
     });
   });
 
-  it('count a route as missed if a proxy does not apply this route or a newer route in time', () => {
+  it('count a route as missed if a proxy applies neither this route nor a newer one in time', () => {
     const applied = [saw('a', 5, 110), saw('a', 7, 2_020), saw('b', 7, 2_030)];
     assert.equal(figures(puts, applied).missed, 1);
     assert.equal(figures(puts, [...applied, saw('b', 5, 1_200)]).missed, 1);

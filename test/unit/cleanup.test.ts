@@ -39,7 +39,8 @@ let onUnmigrate: () => void | Promise<void>;
 beforeEach(() => {
   lock = new FakeLock();
   requests = new FakePauseRequests(lock);
-  // As in real etcd, the pause request outlives the failover lock: it stays until the switchover's lease expires.
+  // By default, the fake deletes the pause request when the failover lock is released. Turn that off, because real etcd
+  // keeps the request until the switchover's lease expires.
   lock.onEnd = () => undefined;
   proxies = new FakeProxyRegistry();
   lines = [];
@@ -293,7 +294,7 @@ describe('pgcm cleanup', () => {
     });
   }
 
-  it('reports a request to move the primary if cancelling did not remove the request', async () => {
+  it('reports an error if a request to move the primary still exists after it was cancelled', async () => {
     runDied();
     deaf = true;
     const left = await clean();

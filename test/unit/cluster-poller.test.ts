@@ -29,7 +29,7 @@ describe('the code that polls the cluster manager', () => {
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
     // This hint arrives during the first poll, so the second poll follows without a pause. The hint also cuts the poll
-    // interval to 30 ms. But a poll takes 60 ms, so every later pause must still last at least 60 ms.
+    // interval to 30 ms. But the poller must pause at least as long as the last poll took, which is 60 ms here.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));

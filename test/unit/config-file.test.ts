@@ -215,7 +215,7 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('lists a read-only database among the databases to pause only if it might point to the primary', async () => {
+  it('marks a read-only database for pausing only if that database might point to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(

@@ -289,7 +289,8 @@ describe('show-config', () => {
     const shown = await load();
     const again = await load({ toml: showConfig(shown) });
     assert.deepEqual({ ...again.config, 'config-file': '' }, shown.config);
-    // When the output of show-config is used as the configuration file, promote-timeout still defaults to pause-expiry.
+    // By default, promote-timeout has the same value as pause-expiry. This must still hold if the configuration file
+    // was written by show-config.
     const later = await load({
       flags: { 'config-file': temporaryFile(showConfig(shown)), 'pause-expiry': '40s' },
     });

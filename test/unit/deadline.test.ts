@@ -7,7 +7,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../../src/util/d
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
 
-/** Reads `signal.aborted`. Without this function, TypeScript would assume that an earlier check still holds. */
+/** If a test read `signal.aborted` directly, TypeScript would assume that the value never changes between two reads. */
 const isAborted = (signal: AbortSignal | undefined): boolean => signal?.aborted === true;
 
 describe('runWithDeadline', () => {

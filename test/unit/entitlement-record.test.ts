@@ -62,7 +62,7 @@ describe('the record of who may be promoted', () => {
     }
   });
 
-  it('gets a higher counter and loses its claim when the primary updates `entitled`', () => {
+  it('has a higher counter and no claim after the primary has updated `entitled`', () => {
     const claimed = { ...record, claim: { member: 'pg02', timeline: 6 } };
     assert.deepEqual(withEntitled(claimed, new Map([['pg01', 1n]])), {
       ...record,

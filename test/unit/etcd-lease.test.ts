@@ -67,7 +67,7 @@ describe('a lease', () => {
     assert.ok(hasCode(reason, 'lock-lost'));
     assert.match(
       reason.message,
-      /lease ff is lost: etcd has not confirmed its renewal in time: etcd does not answer/,
+      /lease ff is lost: etcd did not confirm the renewal in time: etcd does not answer/,
     );
   });
 

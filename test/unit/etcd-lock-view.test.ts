@@ -50,7 +50,7 @@ it('a switchover counts as alive if it renews its lease just before expiry', asy
   assert.equal(await outcomeOf((elapsed) => (elapsed < 1_500 ? 0 : 9_000)), 'alive');
 });
 
-it('a dead switchover still counts as dead after a new etcd leader has extended all leases', async () => {
+it('a switchover counts as dead if its lease was extended only because etcd elected a new leader', async () => {
   const left = (elapsed: number): number => (elapsed < 1_000 ? 5_000 - elapsed : 11_000 - elapsed);
   assert.equal(await outcomeOf(left, (elapsed) => (elapsed < 1_000 ? 2n : 3n)), 'removed');
 });

@@ -22,7 +22,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('b', 0), 0);
   });
 
-  it('is not rewritten if an etcd watch event is outdated, or only reports the last write of this process', () => {
+  it('is not rewritten when an etcd watch reports the last write of this process, or an earlier change', () => {
     const key = new RegisteredKey();
     key.see(kv(10n), 10n);
     key.wrote('a', 10n);

@@ -33,7 +33,7 @@ describe('the view of keys in etcd', () => {
     assert.deepEqual(known(view), []);
   });
 
-  it('does not overwrite the value of a watch event with the result of an older read', () => {
+  it('ignores the result of a read if a watch event has already delivered a newer value', () => {
     const view = new View();
     read(view, [kv('a', 5n)], 7n);
     assert.ok(view.apply([put('a', 9n)]));
@@ -80,7 +80,7 @@ describe('the view of keys in etcd', () => {
     assert.equal(read(view, [kv('a', 991n)], 991n), 'same');
   });
 
-  it('notices a restore even if the etcd revision is already higher than before the restore', () => {
+  it('notices a restore even if later writes have raised the etcd revision above its old value', () => {
     const older = new View();
     read(older, [kv('a', 995n)], 1_000n);
     assert.equal(read(older, [kv('a', 900n)], 1_010n), 'restored');

@@ -116,10 +116,10 @@ describe('exec', () => {
       signal: controller.signal,
       onError: (text) => void (stderr += text),
     });
-    // This blocks the event loop, so the output is still in the pipe when the signal is aborted.
+    // Wait synchronously, so that Node.js cannot read the program's stderr before the abort.
     execFileSync(...sh(`until test -e ${written}; do sleep 0.01; done`), { timeout: usual.timeout });
     controller.abort();
-    // Stall for longer than `exec` waits for a killed program.
+    // `exec` waits only 500 ms for the last output of a killed program. Block the event loop for longer than that.
     execFileSync('sleep', ['0.6']);
     await assert.rejects(call, { code: 'aborted' });
     assert.equal(stderr, 'last words\n');

@@ -51,7 +51,7 @@ describe('the fault cases', () => {
       );
   });
 
-  it('say which node must be the primary for each exit status of pgcm failover', () => {
+  it('derive the expected primary from the exit status of pgcm failover', () => {
     assert.equal(primaryAfter(0, 'pause'), 'target');
     assert.equal(primaryAfter(4, 'pause'), 'old');
     assert.equal(primaryAfter('killed', 'pause'), 'old');

@@ -312,7 +312,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         'notice',
         'no-history',
         '',
-        /^the history does not show .* how long clients wait.*; the limit is 25s \(pause-expiry\)$/,
+        /^the history does not show .* how long clients wait.*; the wait is limited to 25s \(pause-expiry\)$/,
       ],
     },
     {
@@ -340,7 +340,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         ...facts,
         history: { kind: 'answer', value: { reports: [], problems: ['/pgcm/history/x is no report'] } },
       }),
-      finds: ['notice', 'no-history', '', /could not read: 1, for example \/pgcm\/history\/x/],
+      finds: [
+        'notice',
+        'no-history',
+        '',
+        /could not read 1 of the history entries, first error: \/pgcm\/history\/x/,
+      ],
     },
   ],
   'proxies and PgBouncer': [
@@ -379,7 +384,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
     },
     {
-      what: 'the only proxy on a PostgreSQL node is gone, so the clients of that proxy would never reach the new primary',
+      what: 'a PostgreSQL node has lost its only proxy, so nothing would point its PgBouncer to the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
       finds: [
         'overridable',

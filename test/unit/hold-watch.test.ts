@@ -196,7 +196,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   for (const reason of ['request:1', 'api'] as const) {
-    it(`keeps connections open during a switchover, but closes them in a later unplanned failover (pause reason: ${reason})`, async () => {
+    it(`keeps the connections to the old primary in a switchover, but closes them in a later unplanned failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
       // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second switchover
       // begins.
@@ -430,7 +430,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       { kind: 'accepts' },
       { kind: 'accepts', trouble: 'password authentication failed' },
     ] as const satisfies readonly ProbeFinding[]) {
-      it(`once any address has answered a probe, a later failed probe starts a hold. Answer: ${JSON.stringify(answer)}`, async () => {
+      it(`after the first answer from any address, holds clients if a probe fails (first answer: ${JSON.stringify(answer)})`, async () => {
         findings.set(next, answer);
         routed(next, 2n);
         await eventually(() => log.of(events.probeRecovered).length === 1);

@@ -80,7 +80,7 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
     assert.deepEqual(manager.requests, ['new']);
   });
 
-  it('keeps an unnamed request for at least one more check after the lock is released', async () => {
+  it('after the lock is released, lets one cleanup round pass before it withdraws an unnamed request', async () => {
     owner = held(undefined);
     manager.requests.push(UNNAMED);
     await stays(() => manager.requests.length === 1, 100);
@@ -89,9 +89,10 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
     await eventually(() => manager.requests.length === 0);
     assert.ok(
       looks >= before + 1,
-      'an unnamed request must stay for at least one more check after the lock was released',
+      'after the lock was released, one cleanup round must pass before an unnamed request is withdrawn',
     );
-    // Now the lock holder has an id, so it did not send the unnamed request. The janitor must withdraw that request.
+    // Now a switchover with an id holds the lock. An unnamed request cannot come from this switchover, so the janitor
+    // must withdraw the request.
     owner = held('alive');
     manager.requests.push(UNNAMED);
     await eventually(() => manager.requests.length === 0);

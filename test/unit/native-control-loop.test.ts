@@ -97,8 +97,8 @@ describe('the loop that runs PostgreSQL', () => {
   });
 
   /**
-   * A fake PostgreSQL. A call fails if `failures` contains an error for it. Each successful call makes the member a
-   * healthy standby again. Only a fast shutdown does not, because the member still needs pg_rewind afterwards.
+   * A fake PostgreSQL. A call fails if `failures` contains an error for it. After a successful call, the member is a
+   * healthy standby again. The exception is a fast shutdown: after it, the member still needs pg_rewind.
    */
   function fakeServer(): Server {
     const does = (name: string): Promise<void> => {
@@ -175,7 +175,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('promote 4'));
   });
 
-  it('during a switchover to another member, a standby postpones its own repair, but not forever', async () => {
+  it('a standby that needs repair waits for a limited time while a switchover promotes another member', async () => {
     const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
     requests(move);
     view = { ...standby, stream: 'differs' };

@@ -32,7 +32,7 @@ describe('watching the host of the primary', () => {
     await eventually(() => watch.state === 'answers');
     await new Promise((resolve) => server.close(resolve));
     await eventually(() => watch.state === 'refuses');
-    // Simulates a host that is down: the local kernel rejects this broadcast address, so no host answers.
+    // Simulates a host that is down: a TCP connection to this broadcast address never gets an answer from any host.
     watch.watch({ host: '255.255.255.255', port });
     assert.equal(watch.state, 'unknown');
     await eventually(() => watch.isQuiet);

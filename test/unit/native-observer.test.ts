@@ -159,7 +159,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.deepEqual([state, timeline, isKnown], ['primary', 3, true]);
     });
 
-    it('if PostgreSQL has not answered since pgcm started, it counts as a possible primary until hang-timeout expires', async () => {
+    it('after pgcm starts, the role of PostgreSQL is unknown until PostgreSQL answers or hang-timeout expires', async () => {
       host.role = silent;
       assert.equal(await host.decides(), 'starting');
       assert.equal((await host.look()).isKnown, false);
@@ -213,7 +213,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.host = 'silent';
       assert.equal(await host.decides(), 'lost');
       host.isAnswered = true;
-      assert.equal(await host.decides(), 'standby', 'a primary that answers through etcd is not lost');
+      assert.equal(await host.decides(), 'standby', 'the primary has confirmed in etcd that it is alive');
       host.reports({ primaryOf: 0, state: 'unknown' });
       assert.equal(await host.decides(), 'standby');
       host.reports({});

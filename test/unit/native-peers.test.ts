@@ -44,7 +44,7 @@ describe('asking the other members for the newest record', () => {
 });
 
 describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {
-  it('the primary answers in its status report, and the answer expires with that report', () => {
+  it('the primary writes its answer into its status report; the answer counts only while the report is in etcd', () => {
     const reports = new Map<string, MemberReport>();
     const quiet = new Set<string>();
     const on = (member: string): SecondOpinion =>

@@ -113,7 +113,7 @@ describe('removing a member from the list of promotable members in the record', 
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('the record is rewritten even if it no longer lists the member, so that a delayed write cannot add the member again', async () => {
+  it('the record is written even if the member is not listed, so that any delayed request to add the member fails', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

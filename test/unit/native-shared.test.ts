@@ -43,7 +43,7 @@ describe('what a member knows from etcd', () => {
     shared.see({ kind: 'record', record: { ...record, ...change }, revision });
   };
 
-  it('the member saves the version of the newest record on disk, and distrusts older records', async () => {
+  it('the member writes the highest record version to its disk, and distrusts older records', async () => {
     see({ counter: 6 });
     await shared.remembered;
     assert.deepEqual(stored, { system: '7', timeline: 3, counter: 6 });

@@ -21,7 +21,7 @@ it('a repaired standby is not repaired again just because it is slow to start st
   const look = (): string => check.look(standby, record, 'works', new AbortController().signal);
   await eventually(() => look() === 'differs');
 
-  // Simulate the repair. It stops PostgreSQL, and pgcm calls forget() whenever PostgreSQL is not running.
+  // Simulate the repair. During a real repair, PostgreSQL is down, so pgcm calls forget().
   check.forget();
   comparison = { kind: 'fits' };
   await stays(() => look() === 'fits', 1_500);

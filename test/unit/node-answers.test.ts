@@ -62,7 +62,7 @@ describe('the health checks for a load balancer', () => {
   let known: Knowledge;
   beforeEach(() => (known = new Knowledge()));
 
-  it('/primary succeeds if the node has quorum and is the primary according to the route, PostgreSQL and the cluster manager', () => {
+  it('/primary succeeds on a node with quorum if all sources (route, PostgreSQL, cluster manager) say it is the primary', () => {
     isYes(known.answers().primary(), /10\.77\.0\.11, published with revision 7/);
     isYes(known.answers().readOnly(MEGABYTE), /primary at/);
     isNo(known.answers().replica(MEGABYTE), /not in recovery/);
@@ -160,7 +160,7 @@ describe('the health checks for a load balancer', () => {
     isNo(known.answers().sync(MEGABYTE), /the cluster manager reports the state unknown/);
   });
 
-  it('a node is ready if it knows the address of the primary and its PgBouncers answer', () => {
+  it('a node is ready if its PgBouncers answer, and if it knows the address of the primary', () => {
     known.become('pg03');
     isYes(known.answers().ready(), /10\.77\.0\.11/);
     known.bouncerNews = { kind: 'asked', problems: ['PgBouncer at /run/a: nothing listens there'] };

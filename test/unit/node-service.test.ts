@@ -214,7 +214,7 @@ describe('supervise as the server of the failover API', () => {
   });
 
   // pgsql-cluster-manager, pgcm's predecessor, is a special case because it never sends a switchover id.
-  it('refuses a pause or move without a switchover id, unless pgsql-cluster-manager holds the lock', async () => {
+  it('accepts a pause or move request that has no switchover id only while pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
       () => node.migrate(undefined, undefined, never),
@@ -246,13 +246,13 @@ describe('supervise as the server of the failover API', () => {
     assert.deepEqual(prepared, [mandate]);
   });
 
-  it('also remembers a switchover at its move request, because a switchover can skip the checkpoint', async () => {
+  it('also remembers the switchover that asks to move the primary, because the checkpoint may have been skipped', async () => {
     check.owner = { ...mandate, switchover: 'another' };
     await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
     assert.deepEqual(prepared, []);
     check.owner = mandate;
-    // supervise must remember the switchover before the move, because the old primary may stop even if the move request
-    // fails.
+    // Even a failed move can stop the old primary, and supervise may then have to restart it. So supervise must
+    // remember the switchover before it starts the move.
     manager.switchover = () => {
       assert.deepEqual(prepared, [mandate]);
       return Promise.resolve();
@@ -378,7 +378,7 @@ describe('supervise as the server of the failover API', () => {
     assert.match(less.problems.join(), /crm_mon: killed/);
   });
 
-  it('if inspect() calls arrive during an inspection, answers them all with one more inspection', async () => {
+  it('all inspect() calls that arrive during an inspection share the result of the next inspection', async () => {
     const { inspect } = postgres;
     let [asked, atOnce, most] = [0, 0, 0];
     postgres.inspect = async () => {
@@ -410,7 +410,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('probe: a standby takes a probe as a sign that it will soon be promoted', async () => {
+  it('probe: when a standby is probed, it expects to be promoted soon', async () => {
     await node.probe(0, never);
     assert.equal(expected, 0);
     postgres.found = { ...postgres.found, inRecovery: true };

@@ -78,7 +78,7 @@ describe('the PostgreSQL resource agent on the local node', () => {
     );
   });
 
-  it('the commands shown for a manual rejoin match what pgcm does, and the lock file has a default path', async () => {
+  it('pgcm shows the commands for a manual rejoin, and uses the default lock file path if tmpdir is not set', async () => {
     assert.deepEqual(await agent.commands(mon(), 'pg01', never), [`rm -f ${folder}/PGSQL.lock`, cleanup]);
     parameters = {};
     assert.equal(await agent.lockFile(mon(), never), '/var/lib/pgsql/tmp/PGSQL.lock');

@@ -20,7 +20,7 @@ const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-
 /** Simulates how cibadmin reads and changes the constraints in Pacemaker's configuration (CIB). */
 class FakeCib implements MoveTools {
   readonly elements = new Map<string, string>();
-  /** How many more reads will show a constraint after it was deleted. */
+  /** A deleted constraint stays visible for this number of reads. */
   lateLooks = 0;
   readonly deleted: string[] = [];
 

@@ -99,7 +99,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     assert.match(found.wayOut, /stonith_admin --confirm pg03/);
   });
 
-  it('a failed action is reported; if the agent uses PGSQL.lock, the advice mentions this file', () => {
+  it('a failed action is reported, with advice about the lock file if the agent uses one', () => {
     const found = only({ mon: fixture('crm_mon', 'moved.xml') });
     assert.equal(found.kind, 'failed-action');
     assert.equal(found.text, 'monitor of pgsql failed on pg03 at 2026-11-21 13:05:54Z: not running');
@@ -107,7 +107,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     const locked = only({ mon: fixture('crm_mon', 'moved.xml'), lockFile: '/tmp/PGSQL.lock' });
     assert.match(
       locked.wayOut,
-      /the file \/tmp\/PGSQL\.lock keeps the old primary down; .* not diverged, delete this file/,
+      /the old primary cannot start while the file \/tmp\/PGSQL\.lock exists; .* not diverged from the new primary, delete this file/,
     );
   });
 
@@ -163,8 +163,8 @@ describe('obstacles to a switchover in Pacemaker', () => {
   it('only constraints that could prevent a move of the primary are reported', () => {
     // None of these constraints prevents a move of the primary:
     // - "a" has a finite score.
-    // - "b" and "e" are for other resources.
-    // - "c" names no role.
+    // - "b", "e" and "f" are for other resources.
+    // - "c" prefers a node for PostgreSQL in general, not for the primary (role Promoted).
     // - "d" bans PostgreSQL from a node that exists only for quorum.
     const harmless = [
       'id="a" rsc="msPostgresql" role="Promoted" node="pg01" score="100"',
@@ -198,7 +198,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
       );
   });
 
-  it('a pgcm-move-* constraint with an invalid switchover id is reported like any other preference', () => {
+  it('a constraint named pgcm-move-ID is reported if ID is not a valid switchover id', () => {
     const one = 'id="pgcm-move-ä" rsc="msPostgresql" role="Promoted" node="pg01" score="INFINITY"';
     assert.equal(only({ constraints: location(one) }).kind, 'preference');
   });

@@ -110,7 +110,9 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
   });
 
-  it('with rebuild=no, a failed pg_rewind leads to a new base backup only if pg_rewind has already changed the data', async () => {
+  // The resource parameter rebuild=no forbids pgcm to replace intact data with a base backup. If pg_rewind fails after
+  // it has changed some files, the data is no longer intact.
+  it('with rebuild=no, pgcm takes a base backup after a failed pg_rewind only if the data is no longer intact', async () => {
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },

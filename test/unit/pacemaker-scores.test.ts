@@ -33,7 +33,8 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score(primary, { member: 'pg01' }), 1_003);
     assert.equal(score(primary), '-INFINITY');
     assert.equal(score({ ...primary, timeline: 4 }, { member: 'pg01' }), '-INFINITY');
-    // If etcd has no record, no other member can be promoted. So the primary keeps its score (rate() returns no score).
+    // Exception: if the record is missing, no standby can be promoted, so the running primary must keep its score.
+    // `undefined` means "do not change the score".
     assert.equal(score(primary, { record: undefined }), undefined);
   });
 

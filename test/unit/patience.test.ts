@@ -28,7 +28,7 @@ describe('a timeout for answers from other hosts', () => {
     assert.equal(came, 0);
   });
 
-  it('after the process was blocked, fires only once the pending answers have been read', async () => {
+  it('does not fire until the process has read the answers that arrived while it was blocked', async () => {
     const server = createServer((socket) => socket.write('here'));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     const socket: Socket = connect((server.address() as AddressInfo).port, '127.0.0.1');

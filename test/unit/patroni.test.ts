@@ -54,7 +54,7 @@ describe('Patroni', () => {
   });
 
   for (const version of [3, 4] as const) {
-    it(`version ${version}: from one URL, finds all members, the system identifier and the timeline of the primary`, async () => {
+    it(`Patroni ${version}: one URL is enough to find all members, the system identifier and the primary's timeline`, async () => {
       fake.version = version;
       const view = await manager.look(never);
       const { primary, members, data, asyncTargets, replacedWithin } = view.topology;
@@ -83,7 +83,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('does not report an unreachable leader as gone, because the host of pgcm itself may be cut off', async () => {
+  it('does not report an unreachable leader as gone, because the fault may be in the network of the pgcm host', async () => {
     await following(async (attempts) => {
       await eventually(() => primaryIn(attempts.at(-1)) === 'pg01');
       fake.member('pg01').isSilent = true;
@@ -149,7 +149,7 @@ describe('Patroni', () => {
       await manager.look(never);
     });
 
-    it('two concurrent switchover() calls send only one request to the leader; the start time is now', async () => {
+    it('two concurrent switchover() calls send the leader only one request, which asks for an immediate start', async () => {
       const before = Date.now();
       await Promise.all([manager.switchover('pg02', id, never), manager.switchover('pg02', id, never)]);
       const [request, ...others] = fake.changes;
@@ -276,7 +276,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('rejects localhost as a member address; if all patroni-urls use https, never sends the password over http', async () => {
+  it('refuses to use localhost as a member address, and to send the password over http if all patroni-urls use https', async () => {
     fake.member('pg02').host = 'localhost';
     const view = await manager.look(never);
     assert.throws(() => addressOf(view, 'pg02'), /localhost has only the address .*write an IP address/);

@@ -19,7 +19,7 @@ function leading(host: string): readonly BouncerDatabase[] {
   return [{ name: 'app', host, port: 5432, paused: false }];
 }
 
-test('if the address of the primary is unknown, a database on a unix socket does not count as pointing to the primary', () => {
+test('does not mistake a database on a unix socket for the primary when the address of the primary is unknown', () => {
   const local = { name: 'local', host: undefined, port: 5432, paused: false };
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
@@ -203,7 +203,7 @@ describe('the pause manager', () => {
     assert.equal(
       log.of(events.pgbouncerPauseExpired).length,
       0,
-      'the expiry must not be logged, because the PAUSE command never finished',
+      'PAUSE never finished, so the log must not say that a pause expired',
     );
   });
 
@@ -359,7 +359,7 @@ describe('the pause manager', () => {
     });
   }
 
-  it('warns once if another program has paused PgBouncer; if that program sends RESUME, pauses PgBouncer again', async () => {
+  it('warns once if another program has paused PgBouncer, and restores its own pause after that program sends RESUME', async () => {
     scope = ['app'];
     // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
     await bouncers[0].pause('all', never);
@@ -417,7 +417,7 @@ describe('the pause manager', () => {
     const release = (): Promise<'running' | 'held'> => pauses.release('hold', never);
 
     for (const which of ['all', ['app']] as const) {
-      it(`pauses the running PgBouncer at once, and the stopped PgBouncer after its restart (paused databases: ${String(which)})`, async () => {
+      it(`begins although one PgBouncer is down, and pauses that PgBouncer when it is back (paused databases: ${String(which)})`, async () => {
         scope = which;
         bouncers[1].stop();
         await holdNow();
@@ -429,7 +429,7 @@ describe('the pause manager', () => {
         assert.deepEqual(
           [told(), bouncers[0].count('RESUME')],
           [1, 1],
-          'the error must be logged once, and RESUME must be sent only once, at startup',
+          'expected one logged error for the stopped PgBouncer, and one RESUME (at startup) for the running PgBouncer',
         );
         bouncers[1].openTransactions = 1;
         bouncers[1].start();
@@ -462,7 +462,7 @@ describe('the pause manager', () => {
       assert.deepEqual(paused(), [false, false]);
     });
 
-    it('when it ends, the running PgBouncer resumes at once, and an unreachable PgBouncer resumes when it is back', async () => {
+    it('ends although one PgBouncer is unreachable, and resumes that PgBouncer when it is back', async () => {
       await holdNow();
       bouncers[1].stop();
       assert.equal(await release(), 'running');

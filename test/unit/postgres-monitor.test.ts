@@ -235,12 +235,12 @@ describe('the PostgreSQL monitor', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // A timer may fire 1 ms early, so the tolerance is 4 ms: 1 ms for the timer in state(), 2 ms because the sleep is
-    // twice as long as that call, and 1 ms for the timer of the sleep.
+    // Each timer may fire 1 ms early. So a check may be 1 ms too short, which shortens the sleep after it by 2 ms.
+    // The sleep's own timer may take off another 1 ms. In total, allow 4 ms.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,
-        `an answer takes ${took} ms, so checks must begin ${3 * took} ms apart, but they began ${turns.join(', ')} ms apart`,
+        `a check and the sleep after it must take ${3 * took} ms together, but the checks began ${turns.join(', ')} ms apart`,
       );
   });
 });

@@ -212,7 +212,7 @@ describe('a proxy during a switchover', () => {
     assert.equal(log.of(events.pauseRequestVanished).length, 1);
   });
 
-  it('without a probe that tests the primary for writes, stays paused until the pause expires, even if the request vanishes', async () => {
+  it('if the request vanishes and the proxy cannot test the primary for writes, stays paused until the pause expires', async () => {
     await started();
     requests.put(request({ duration: 300 }));
     await acknowledged();
@@ -222,7 +222,7 @@ describe('a proxy during a switchover', () => {
     await eventually(() => state()?.pause.kind === 'running');
   });
 
-  it('resumes after a release even if the request vanishes before the new route is published', async () => {
+  it('if the request vanishes after the release, still waits for the new route, and then resumes', async () => {
     await started();
     requests.put(request());
     await acknowledged();

@@ -137,8 +137,8 @@ describe('the proxy', () => {
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // The list of standbys changes, and the RELOAD hangs. After its restart, the proxy cannot notice the missed RELOAD:
-    // in SHOW DATABASES, the proxy checks only the databases that should point to the primary, and these are correct.
+    // The list of standbys changes, and the RELOAD hangs. The proxy checks only the primary's address in SHOW
+    // DATABASES, so it cannot detect that this RELOAD was missed. It must therefore always send RELOAD when it starts.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -166,7 +166,7 @@ describe('the proxy', () => {
     const looks = bouncer.count('SHOW DATABASES');
     await eventually(() => bouncer.count('SHOW DATABASES') > looks + 3);
     assert.equal(log.of(events.routeApplied).length, 1);
-    // Simulate that another program makes this PgBouncer load a config file with a wrong address.
+    // Load a wrong address into this PgBouncer, without the proxy's knowledge.
     bouncer.file = () => [{ name: 'app', host: THIRD, port: 5432, paused: false }];
     await bouncer.reload(new AbortController().signal);
     bouncer.file = config.read;
@@ -213,7 +213,7 @@ describe('the proxy', () => {
     await eventually(() => proxy.state.kind === 'failing');
     assert.match(
       String(log.of(events.pgbouncerError)[0]?.['error']),
-      /PgBouncer at a: 1s after RELOAD, .* not use the primary 10\.0\.0\.1: it has no database app\. The log of PgBouncer/,
+      /PgBouncer at a did not switch to the primary 10\.0\.0\.1 within 1s after RELOAD: it has no database app\. The log of PgBouncer/,
     );
     assert.equal(log.of(events.routeApplied).length, 0);
     bouncer.file = config.read;
@@ -249,7 +249,8 @@ describe('the proxy', () => {
     assert.equal(log.of(events.routeError).length, 1);
     config.failure = undefined;
     routes.put(SECOND);
-    // Wait for one iteration of the event loop. That is enough to write the fake file, but no retry is due so soon.
+    // Wait for only one iteration of the event loop. No retry is due so soon, so only the new route can have triggered
+    // the write.
     await new Promise(setImmediate);
     assert.deepEqual(config.writes, [SECOND]);
     await applied(SECOND);
@@ -307,7 +308,7 @@ describe('the proxy', () => {
     assert.deepEqual(config.writes, [SECOND, THIRD]);
   });
 
-  it('after a restore of etcd, applies the route from etcd once the topology names the same primary', async () => {
+  it('after a restore of etcd, applies the route from etcd only when route and topology agree', async () => {
     const [old, next] = [topologyOf('pg01'), topologyOf('pg02', { timeline: 2 })];
     const addresses = [old, next].map(({ members, primary }) => addressIn(members, primary.name));
     const [first = '', second = ''] = addresses;

@@ -104,7 +104,7 @@ describe('the publisher of the route', () => {
     assert.deepEqual(routes.published, ['10.77.0.11', '10.77.0.11']);
   });
 
-  it('logs each problem once and keeps the route (lost quorum, two primaries, cluster manager timeout)', async () => {
+  it('keeps the route and logs once if there is no quorum, a second primary, or a cluster manager timeout', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     manager.topology = { ...healthyTopology(), quorum: false };
@@ -227,7 +227,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('does not conclude from a stale view that the cluster manager has seen a promotion', async () => {
+  it('does not accept a view from before a promotion as proof of that promotion', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -243,7 +243,7 @@ describe('the publisher of the route', () => {
     );
   });
 
-  it('does not publish a confirmed promotion if pgcm has not seen the local PostgreSQL become the primary', async () => {
+  it('the entitlement record alone is not enough to publish: pgcm must also see the promotion in PostgreSQL', async () => {
     routes.put('10.77.0.11');
     record = { exists: true, claimedByUs: false, confirmsUs: true };
     start('pg02');
@@ -264,21 +264,22 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks > looks + 2, { limit: 2_000 });
   });
 
-  it('does not poll faster before a promotion if there is an entitlement record', async () => {
+  it('needs no fast polling if there is an entitlement record, because the record shows the promotion', async () => {
     pollInterval = 600_000;
     record.exists = true;
     start('pg02');
     await eventually(() => manager.looks >= 1);
     const { looks } = manager;
     assert.ok(!publisher.expectPromotion());
-    // Allow one extra view: the publisher requests a view when it first reads the route. Fast polling would request
-    // four views per second.
+    // The publisher requests one extra view when it first reads the route, hence the + 1. Fast polling would exceed
+    // this limit, because it requests four views per second.
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
   it('does not let a stale view overwrite a newer route', async () => {
     routes.put('10.77.0.11');
-    // The first view is stale: it names pg03 as the primary, but the route changes to pg02 before the view arrives.
+    // The first view names pg03 as the primary. Before this view arrives, the route changes to pg02. So the view is
+    // already stale.
     const late = healthyTopology();
     manager.topology = { ...late, primary: { kind: 'one', name: 'pg03' } };
     manager.see = () => {
@@ -298,8 +299,8 @@ describe('the publisher of the route', () => {
     role.promotedSince = monotonic();
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
-    // The primary has moved from pg01 to pg02, but the cluster manager does not show the move yet. pgcm on pg01 has not
-    // checked its PostgreSQL since the move, so it still believes that pg01 was just promoted.
+    // The primary has moved from pg01 to pg02, but the cluster manager does not show the move yet. The publisher runs
+    // on pg01. It has not noticed the move, and still remembers the earlier promotion of pg01.
     const members = [member('pg01'), member('pg02'), member('pg03')];
     manager.topology = { quorum: true, primary: { kind: 'none', why: 'nobody' }, members };
     routes.put('10.77.0.12');
@@ -308,12 +309,13 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.12');
   });
 
-  it('notices that another process has overwritten the route, even if etcd acknowledges the earlier write late', async () => {
+  it('corrects a route that was overwritten while the publisher was waiting for a reply from etcd', async () => {
     const publish = routes.publish.bind(routes);
     routes.publish = async (address, expected) => {
       routes.publish = publish;
       const outcome = await publish(address, expected);
-      // Another process overwrites the route. The publisher sees this change before etcd acknowledges its own write.
+      // etcd has stored the publisher's write, but has not replied yet. Now another process overwrites the route.
+      // The publisher sees the new route first, and the reply afterwards.
       routes.put('10.77.0.13');
       return outcome;
     };
@@ -322,7 +324,7 @@ describe('the publisher of the route', () => {
     assert.equal(published(), '10.77.0.11');
   });
 
-  it('if hurry() is called during a request for a view, requests another view right afterwards', async () => {
+  it('requests a second view if PostgreSQL changes its role while the first view is on its way', async () => {
     pollInterval = 600_000;
     const look = manager.see.bind(manager);
     start('pg02');
@@ -331,6 +333,7 @@ describe('the publisher of the route', () => {
     manager.see = async () => {
       manager.see = look;
       const seen = await look();
+      // hurry() tells the publisher that PostgreSQL has changed its role.
       publisher.hurry();
       return seen;
     };

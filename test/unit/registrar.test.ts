@@ -95,7 +95,7 @@ describe('the registration of a proxy', () => {
     await eventually(() => error() === '');
   });
 
-  it('if the route changes during a short pause, publishes the new route and the end of the pause in one write', async () => {
+  it('saves a write to etcd: a route change during a short pause is published when the pause ends', async () => {
     await paused();
     routed(6n);
     await new Promise((resolve) => setImmediate(resolve));

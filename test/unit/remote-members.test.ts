@@ -37,7 +37,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(site.route, '10.77.0.11');
   });
 
-  it('keep the route on an unreachable new primary, even if the old primary wakes up and claims to be the leader', async () => {
+  it('do not route back to an old primary that claims to be the leader, even if the new primary is unreachable', async () => {
     site.patroni.promote('pg02');
     await eventually(() => site.route === '10.77.0.12');
     site.patroni.member('pg02').isSilent = true;

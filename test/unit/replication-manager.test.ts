@@ -107,7 +107,8 @@ describe('the replication manager', () => {
     await stays(() => primary.sessions === 0, 300);
   });
 
-  it('calls onConfirmed once each time the record confirms this node (names it as primary, and contains no claim)', async () => {
+  // The record confirms the promotion of this node if it names this node as the primary and contains no claim.
+  it('calls onConfirmed once for each confirmed promotion', async () => {
     let told = 0;
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
@@ -150,7 +151,8 @@ describe('the replication manager', () => {
     { system: '7', timeline: 4, counter: 1 },
     { system: '8', timeline: 1, counter: 1 },
   ]) {
-    it(`ignores the record in etcd if this node has earlier seen a record that is newer or from another cluster: ${JSON.stringify(seen)}`, async () => {
+    // `seen` is the last record that this node remembers.
+    it(`ignores a record that is older than the remembered one, or from another cluster: ${JSON.stringify(seen)}`, async () => {
       store.put(confirmed);
       primary.comes('pg02');
       manage({ seen });
@@ -159,7 +161,8 @@ describe('the replication manager', () => {
     });
   }
 
-  it('does not entitle a standby if another server takes over its name before the barrier takes effect', async () => {
+  // The second server connects after the manager has set the barrier, but before the barrier takes effect.
+  it('does not entitle a standby if a second server connects under the same name', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     primary.checkpointerIsBusy = true;
@@ -183,7 +186,9 @@ describe('the replication manager', () => {
     assert.deepEqual(did, ['look anew', 'record pg01', 'names ']);
   });
 
-  it('keeps a standby if only an orphaned backend, whose postmaster was killed, reports the standby as gone', async () => {
+  // The manager's session survives the postmaster, and shows no standbys. But the manager cannot open a new session to
+  // confirm the loss.
+  it('does not remove a standby after the postmaster of the primary was killed', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -241,7 +246,8 @@ describe('the replication manager', () => {
     await eventually(() => store.record.entitled.has('pg03'));
   });
 
-  it('delays entitling a standby until a busy checkpointer has put the barrier into effect', async () => {
+  // The barrier takes effect only when the checkpointer reloads the configuration. A busy checkpointer does this late.
+  it('waits for the barrier to take effect before it entitles a standby', async () => {
     store.put(confirmed);
     primary.checkpointerIsBusy = true;
     primary.comes('pg02');
@@ -285,7 +291,7 @@ describe('the replication manager', () => {
     manage();
     await stays(() => primary.names === '', 300);
     primary.comes('pg02');
-    // As soon as the barrier names pg02, this standby reconnects with a diverged history.
+    // As soon as the manager sets the barrier in order to entitle pg02, pg02 reconnects and also reports too much WAL.
     primary.onNames = (names) => {
       if (names.includes('pg02')) primary.comes('pg02', diverged);
     };
@@ -297,7 +303,8 @@ describe('the replication manager', () => {
     );
   });
 
-  it('if etcd does not answer a write, writes the record again, so that the unanswered write cannot take effect later', async () => {
+  // An unanswered write could still take effect later. A second write changes the record, so etcd rejects the first.
+  it('writes the record again if etcd did not answer the first write', async () => {
     store.put(confirmed);
     store.fates.push('doubt-late');
     primary.comes('pg02');
@@ -317,7 +324,7 @@ describe('the replication manager', () => {
     assert.equal(store.record.counter, 3);
   });
 
-  it('after a write conflict on the record, writes the record again before it changes the list', async () => {
+  it('after a write conflict in etcd, changes the list only when a new write has succeeded', async () => {
     store.put(confirmed);
     store.fates.push('refused');
     primary.comes('pg02');
@@ -395,7 +402,8 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  it('cannot change the list through a session that another pgcm supervise process has terminated', async () => {
+  // A second `pgcm supervise` process takes the manager's advisory lock by terminating the manager's database session.
+  it('cannot change the list after another process has terminated its session', async () => {
     store.put(confirmed);
     primary.comes('pg02');
     manage();

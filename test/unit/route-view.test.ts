@@ -34,7 +34,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.equal(view.cluster?.state, 'up');
   });
 
-  it('name the member at the published address as primary, even if the topology still shows the previous primary', () => {
+  it('take the primary from the address key, even if the topology still shows the previous primary', () => {
     const view = viewAt('10.77.0.12', topologyOf('pg01'), 'primary');
     assert.deepEqual(
       view.members.map(({ name, role }) => [name, role]),
@@ -47,7 +47,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.deepEqual([names(view.standbys), names(view.replicas), view.sync], ['pg03', 'pg03', undefined]);
   });
 
-  it('name the member at the published address as primary, even if the topology already shows the next primary', () => {
+  it('take the primary from the address key, even if the topology already shows the next primary', () => {
     const view = viewAt('10.77.0.11', topologyOf('pg02'));
     assert.deepEqual(
       view.members.map(({ role }) => role),

@@ -231,13 +231,13 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.history?.[0]?.id, 'run-0');
   });
 
-  it('takes the time of the last primary change from the switchover history if etcd has no topology key', async () => {
+  it('takes route.since from the switchover history if etcd has no list of members', async () => {
     topology = undefined;
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
       (await look()).route?.since,
       undefined,
-      'route.since must be undefined, because the route does not point to the target of the last successful switchover',
+      'route.since must be undefined, because the last successful switchover moved the primary to another address',
     );
     routes.put('10.77.0.12');
     assert.equal((await look()).route?.since, '2026-01-01T00:00:03.000Z');
@@ -449,7 +449,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('is not printed after SIGINT, because the whole command fails', async () => {
+  it('does not list nodes if SIGINT interrupts the wait for them: the whole command fails instead', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });
@@ -477,7 +477,7 @@ describe('the switchover history', () => {
     });
     const text = historyText({
       reports: [failed, reportOf('run-8')],
-      problems: ['/pgcm/history/x is no report'],
+      problems: ['/pgcm/history/x is not a valid report'],
     });
     assert.match(text, /^2026-01-01T00:00:00\.000Z {2}rolledBack \(exit status 4\) {2}pg01 -> pg02$/m);
     assert.match(text, /clients were paused for 2\.7 s, and the longest wait was 4\.9 s/);

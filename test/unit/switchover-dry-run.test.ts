@@ -29,7 +29,7 @@ describe('a dry run', () => {
     assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 9, undefined]);
     assert.match(
       describeDryRun(plan),
-      /Other findings:\n {2}notice: .* how long .*the limit is 5s \(pause-expiry\)\n/,
+      /Other findings:\n {2}notice: .* how long .*the wait is limited to 5s \(pause-expiry\)\n/,
     );
   });
 

@@ -67,7 +67,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('does not move the primary if too little of pause-expiry is left for the move', async () => {
+  it('does not move the primary if the pause could expire before the move is complete', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 150)));
     const outcome = await run(cluster, cluster.context({ pauseExpiry: 200 }));
@@ -114,7 +114,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
   });
 
-  it('sends a second pause request to nodes that have no proxy, in case `pgcm supervise` has restarted', async () => {
+  it('pauses nodes without a proxy a second time, because a restart of `pgcm supervise` ends the first pause', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {

@@ -7,7 +7,7 @@ import { fail, FakeCluster } from '../fakes/switchover.js';
 
 /**
  * In these tests, `pgcm supervise` runs on separate hosts (ops1 and ops2) instead of the database hosts. Patroni
- * clusters allow this setup. The target is the standby that becomes the new primary.
+ * clusters allow this setup. Each test tries to move the primary from pg01 to pg02 (the target).
  */
 describe('a switchover in which any supervise process can act for the whole cluster', () => {
   let cluster: FakeCluster;

@@ -49,7 +49,7 @@ describe('a switchover with problems', () => {
     assert.equal(first.status, 0, first.message);
     assert.match(
       describeReport(first),
-      /\n {2}notice: the history does not show yet how long clients wait.* the limit is 5s /,
+      /\n {2}notice: the history does not show yet how long clients wait.* the wait is limited to 5s /,
     );
     assert.match(String(cluster.log.of(events.checkFinding)[0]?.msg), /history does not show yet/);
 
@@ -122,7 +122,8 @@ describe('a switchover with problems', () => {
       cluster.promote('pg02');
       return Promise.resolve();
     });
-    // This switchover needs --force, because the proxies may still use the old primary when the checks run.
+    // Right after the other switchover, the proxies may still point to the old primary. --force keeps the checks from
+    // refusing for that reason.
     const outcome = await run(cluster, cluster.context({ force: true }));
     assert.equal(outcome.status, 3, outcome.message);
     assert.match(outcome.message, /the primary changed from pg01 to pg02/);

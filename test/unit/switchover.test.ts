@@ -134,7 +134,7 @@ describe('a switchover', () => {
   it('cancels the move if the first node does not answer and the second node refuses', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('migrate via pg01', () => {
-      // pg01 has asked the cluster manager for the move, but the answer of pg01 never reaches the switchover.
+      // pg01 asks the cluster manager to move the primary. Then the connection breaks before pg01 can answer.
       cluster.constraint = true;
       return Promise.reject(new PgcmError('unavailable', 'connection reset'));
     });
@@ -180,8 +180,8 @@ describe('a switchover', () => {
     const outcome = await run(cluster, cluster.context({ promoteTimeout: 50 }));
     assert.equal(outcome.status, 5);
     assert.deepEqual(leftovers(cluster), nothing);
-    // The resume request must name the old primary (pg01), because the route in etcd might already point to the target
-    // (pg02).
+    // The route in etcd might already point to the target (pg02), so the proxies cannot rely on it. The request to
+    // resume the clients must therefore name the old primary (pg01).
     assert.ok(
       cluster.deeds.includes('resume pg01 10.77.0.11'),
       `clients must continue on pg01: ${cluster.deeds.join(', ')}`,

@@ -8,7 +8,7 @@ import { FakeTopologies, topologyOf } from '../fakes/topologies.js';
 
 /** A topology is the published state of the cluster: the primary, its timeline and all members. */
 describe('the topology that a proxy uses', () => {
-  it('is the last published topology, and stays in use if it is deleted from etcd', async () => {
+  it('is the one that was published last, even after its key is deleted from etcd', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const log = new FakeLog();
     const feed = new TopologyFeed(topologies, log);
@@ -28,7 +28,7 @@ describe('the topology that a proxy uses', () => {
     await running;
   });
 
-  it('an etcd restore rolls back `feed.latest`, but `feed.newest` stays on the highest timeline', async () => {
+  it('goes back to an older timeline in `feed.latest` after an etcd restore, but not in `feed.newest`', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const feed = new TopologyFeed(topologies, new FakeLog());
     const stop = new AbortController();

@@ -18,8 +18,8 @@ import { edited, plants } from '../torture/plants.js';
 import type { Acknowledged } from '../torture/records.js';
 
 /**
- * Plans `count` storms. A storm is a group of faults that the torture test injects within 30 s. The first fault of each
- * storm is an opener: a fault that needs a healthy cluster.
+ * Plans `count` storms. A storm is a group of faults that the torture test injects within 30 s. Some kinds of faults,
+ * called openers, can be injected only while the cluster is healthy. Each storm starts with one opener.
  */
 function storms(
   seed: number,
@@ -48,7 +48,7 @@ for (const cluster of clusters) {
         return kindsWith(cluster).filter((kind) => !kinds.has(kind));
       };
       assert.deepEqual(missingIn(8), [], `with seed ${seed}, eight storms do not cover every kind of fault`);
-      // Each storm has only one opener, so three storms cannot contain every opener.
+      // This check ignores the openers: there are more than three kinds, and each storm has only one opener.
       assert.deepEqual(
         missingIn(3).filter((kind) => !openers.includes(kind)),
         [],

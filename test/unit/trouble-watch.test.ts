@@ -68,7 +68,7 @@ describe('signs of trouble with the primary', () => {
     await eventually(() => suspicions === 2);
   });
 
-  it('include clients on any PgBouncer that wait in a pool without a server connection', async () => {
+  it('include waiting clients of a pool that has no server connection, on any PgBouncer', async () => {
     bouncers[1].waiting = [pool('app', 0, 3), pool('app', 1, 0)];
     await eventually(() => suspicions > 1);
   });

@@ -42,7 +42,7 @@ for (const name of ['proxy', 'supervise'] as const) {
 }
 
 describe('systemd/patroni.conf', () => {
-  it('only clears settings of pgcm-supervise.service, and adds none', () => {
+  it('clears settings that pgcm-supervise.service has made, and does nothing else', () => {
     const settings = (...path: string[]): readonly string[] =>
       readFileSync(packageFile('systemd', ...path), 'utf8').match(/^\w+=.*$/gm) ?? [];
     const keys = settings('pgcm-supervise.service').map((line) => line.slice(0, line.indexOf('=')));

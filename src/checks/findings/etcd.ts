@@ -54,7 +54,7 @@ export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[]
   // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor), which uses a longer
   // lease.
   const lease = found.holder === undefined ? '60s' : '10s';
-  const wayOut = `wait until that failover ends. If it has died, its lock expires after ${lease}; to remove a dead failover's lock sooner, run: pgcm cleanup`;
+  const wayOut = `wait until that failover ends. If its process has died, the lock expires after ${lease}. To remove such a stale lock sooner, run: pgcm cleanup`;
   return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
 }
 
@@ -74,12 +74,12 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
   const { problems } = listing;
   const limit =
     expiry === 'never'
-      ? 'there is no limit, because pause-expiry is 0'
-      : `the limit is ${formatDuration(expiry)} (pause-expiry)`;
+      ? 'the wait has no limit, because pause-expiry is 0'
+      : `the wait is limited to ${formatDuration(expiry)} (pause-expiry)`;
   const unread =
     problems.length === 0
       ? ''
-      : `; number of history entries that pgcm could not read: ${problems.length}, for example ${problems[0] ?? ''}`;
+      : `; pgcm could not read ${problems.length} of the history entries, first error: ${problems[0] ?? ''}`;
   const text = `the history does not show yet how long clients wait during a failover; ${limit}${unread}`;
   return [notice('no-history', '', text, '')];
 }
@@ -108,8 +108,8 @@ export function expectedPause(reports: readonly SwitchoverReport[]): ExpectedPau
 }
 
 /**
- * Whether this switchover paused the clients and released them on the new primary, with no error up to that point. The
- * pause of a failed switchover is not typical, so it does not count for the estimate.
+ * Whether this switchover paused the clients, and completed the step `release` and all earlier steps without an error.
+ * The pause of a failed switchover is not typical, so it does not count for the estimate.
  */
 function hasTypicalPause({ pause, steps }: SwitchoverReport): boolean {
   const released = steps.findIndex(({ name }) => name === reportedSteps.release);

@@ -21,8 +21,8 @@ export const overridable = maker('overridable');
 export const notice = maker('notice');
 
 /**
- * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. With
- * line breaks in that input, the client could forge lines in pgcm's output.
+ * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. If
+ * pgcm printed the line breaks in this input, the client could forge lines in pgcm's output.
  */
 export function describeFinding({ subject, text, wayOut }: Finding): string {
   const what = subject === '' ? text : `${subject}: ${text}`;

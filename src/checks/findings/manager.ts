@@ -28,7 +28,8 @@ export function managerFindings(facts: Facts): readonly Finding[] {
 function quorum({ nodes }: Facts): readonly Finding[] {
   const cut = nodes.filter(({ inspection }) => {
     const found = valueOf(inspection)?.manager;
-    // Skip this node if its cluster manager already reports the lost quorum, with more details.
+    // If the cluster manager reports a `no-quorum` obstacle, that obstacle becomes a finding with more details. Skip
+    // the node in that case, to avoid a duplicate.
     return found?.topology.quorum === false && !found.obstacles.some(({ kind }) => kind === 'no-quorum');
   });
   const wayOut = 'repair the network, or start the other nodes';

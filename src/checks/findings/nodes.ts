@@ -14,9 +14,10 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can go ahead although this node is unhealthy. The node must be a standby that `pgcm supervise`
- * monitors from another host. Also, PostgreSQL must be its only unhealthy component. The switchover does not need this
- * node: pgcm pauses no clients there, and never promotes an unhealthy standby.
+ * Whether a switchover can go ahead although this node is unhealthy. This is true only for a standby that has no `pgcm
+ * supervise` of its own, and is monitored from another host. Also, PostgreSQL must be the only unhealthy component of
+ * the node. The switchover does not need this node: pgcm pauses no clients there, and never promotes an unhealthy
+ * standby.
  */
 function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
   if (api.isShared !== true || primariesOf(facts).includes(name)) return false;
@@ -43,8 +44,8 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // `pgcm supervise` may just be restarting, which takes a second at most. In that case, report `unreachable`: this
-    // kind of finding makes a switchover repeat its checks for a short time.
+    // `pgcm supervise` may just be restarting, which takes a second at most. In that case, report the finding as
+    // `unreachable`. A switchover then retries its checks for a short time, instead of failing at once.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that the entry ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];

@@ -35,9 +35,10 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 /**
  * The largest shutdown checkpoint, in bytes, that a switchover accepts without --force. This limit applies if pgcm
  * cannot log in to PostgreSQL, and so cannot run CHECKPOINT before the pause. Clients then wait while the shutdown
- * checkpoint writes all dirty pages. pgcm estimates the size of that checkpoint from the amount of WAL that the primary
- * writes in five minutes. Writing 1 GB took 1.4 s on a fast disk, and takes about ten seconds on a slow disk. Most
- * clients tolerate a wait of that length.
+ * checkpoint writes all dirty pages.
+ *
+ * pgcm assumes that this checkpoint is as large as five minutes of the primary's WAL. Writing 1 GB took 1.4 s on a fast
+ * disk, and takes about ten seconds on a slow disk. Most clients tolerate a wait of that length.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 

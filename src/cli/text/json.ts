@@ -41,7 +41,7 @@ const member = object({
 const obstacle = object({
   kind: text(
     64,
-    'The kind of obstacle, such as "maintenance". Scripts can rely on these values. docs/operations.md lists them.',
+    'The kind of obstacle, such as "maintenance". docs/operations.md lists all kinds. Scripts can rely on their names.',
   ),
   text: text(2_000, 'A description of the obstacle, in the terminology of the cluster manager.'),
   way_out: text(2_000, 'Which command to run, or what to wait for.'),
@@ -90,7 +90,7 @@ export const clusterStatus = new JsonRecord(
     moves: list(
       text(128, ''),
       100,
-      'The requests to move the primary that the cluster manager still stores, as switchover ids. Missing if not known.',
+      'The id of each switchover whose request to move the primary is still stored in the cluster manager. Missing if not known.',
     ).optional(),
     entitled: list(
       text(256, ''),

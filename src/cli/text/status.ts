@@ -61,7 +61,7 @@ function lockText({ lock, takenAt }: ClusterStatus): string {
   if (lock === undefined) return 'not known';
   if (lock === 'free') return 'free';
   if (lock.holder === undefined)
-    return 'held by an unidentified failover (probably run by pgsql-cluster-manager)';
+    return 'held by an unidentified failover (probably run by pgsql-cluster-manager, the predecessor of pgcm)';
   const { id, host, pid, since } = lock.holder;
   return `held by switchover ${id} on ${host}, pid ${pid}, for ${age(since, takenAt)}`;
 }

@@ -29,7 +29,10 @@ export interface ControlLoopOptions {
   readonly director?: Director | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string) => void;
-  /** Tells the watchdog that the loop is alive. Called in each iteration, and every second during a copy or rewind. */
+  /**
+   * Tells systemd's watchdog that the loop is alive. Called in each iteration, and every second during a copy or
+   * rewind.
+   */
   readonly onTurn: () => void;
   readonly log: Log;
 }
@@ -68,8 +71,8 @@ export class ControlLoop implements Service {
   };
   #failures = 0;
   /**
-   * Set while a switchover or failover postpones this member's actions. `reason` identifies the switchover or failover,
-   * and `since` is when the delay began. See `#shouldPostpone()`.
+   * Set while this member postpones its actions (see `#shouldPostpone()`). `reason` is the id of the switchover or, in
+   * a failover, the timeline of the old primary. `since` is the time at which the delay began.
    */
   #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
 
@@ -158,8 +161,9 @@ export class ControlLoop implements Service {
     const successors = [...(record?.entitled.keys() ?? [])].filter(
       (name) => name !== member && shared.report(name)?.state === 'standby',
     );
-    // A stopped primary restarts as a standby, but first waits for another member to be promoted. Otherwise clients
-    // would reconnect to the old primary, and their writes would fail.
+    // If the primary has stopped, delay its restart so that another member is promoted first. PostgreSQL restarts as a
+    // standby. If clients were still routed to this host at that time, they would reconnect, and their writes would
+    // fail.
     const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {

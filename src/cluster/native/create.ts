@@ -67,7 +67,7 @@ function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const found = others.map(({ name, state }) => `${name} (${state})`).join(', ');
   throw refused(
     `other members already belong to a cluster: ${found}. The cluster's entitlement record is missing from etcd. ` +
-      'On the member with the right data, run: pgcm adopt NAME',
+      'On the member whose data you want to keep, run: pgcm adopt NAME',
   );
 }
 
@@ -81,7 +81,8 @@ async function ownData(
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }
   switch (state.kind) {
-    // `server.create()` accepts an unfinished data directory only if an interrupted `pgcm create` left it behind.
+    // `unfinished` means that a `pgcm create`, a base backup or a pg_rewind did not finish. `server.create()` replaces
+    // the data of an unfinished `pgcm create`, but refuses to overwrite any other data.
     case 'unfinished':
     case 'empty': {
       say(`creating a database in ${dataDirectory}`);

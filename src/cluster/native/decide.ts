@@ -52,7 +52,8 @@ export interface View {
    * True if all of these conditions hold:
    * - The record lists this standby as promotable.
    * - The standby has reached the WAL position that the record gives for it.
-   * - pgcm started this PostgreSQL, so commits stay blocked until a promotion is confirmed.
+   * - pgcm itself started this PostgreSQL. pgcm starts it with a synchronous_standby_names that no standby matches.
+   *   After a promotion, this setting blocks commits until the record confirms the new primary.
    */
   readonly isPromotable: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
@@ -112,7 +113,7 @@ export const decisions = [
     name: 'cut-off',
     when: { local: 'primary', record: 'unreadable', isCutOff: true },
     action: 'stop',
-    why: 'etcd does not answer, and another member may already be the primary. Clients could read outdated data here',
+    why: 'etcd does not answer, and another member may already be the primary. If so, the data here is outdated',
   },
   {
     name: 'no-cluster',
@@ -136,7 +137,7 @@ export const decisions = [
     name: 'untrusted',
     when: { record: 'untrusted' },
     action: 'wait',
-    why: 'the record in etcd is lost, is older than the data, or belongs to another cluster',
+    why: 'the record in etcd is lost, is outdated, or belongs to another cluster',
   },
   {
     name: 'primary',

@@ -15,8 +15,8 @@ export interface DirectedParts {
 }
 
 /**
- * Lets an external cluster manager drive pgcm's control loop. In a native cluster, this loop decides on its own. With a
- * `Director`, the external manager decides when PostgreSQL runs on this host, and which member is promoted.
+ * Lets an external cluster manager drive pgcm's control loop. Normally, the loop itself decides when PostgreSQL runs on
+ * this host, and which member is promoted. With a `Director`, the external cluster manager makes these decisions.
  */
 export interface Director {
   /** Which repairs are allowed if this member has diverged from the primary: pg_rewind, a full copy, or both. */

@@ -28,7 +28,7 @@ const INTERVAL: Milliseconds = 100;
 const MAX_OWN_STALL: Milliseconds = 3 * INTERVAL;
 
 /**
- * A host counts as quiet after this fraction of silence-timeout without an answer. This is an early warning. It gives
+ * If a host has not answered for this fraction of `silence-timeout`, `isQuiet` becomes true. This early warning gives
  * pgcm time to check through etcd whether the primary on that host is alive (see second-opinion.ts).
  */
 const QUIET_FRACTION = 0.4;
@@ -83,8 +83,8 @@ export class HostWatch {
     let last = monotonic();
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
       const now = monotonic();
-      // If this iteration is late, an answer may have arrived that pgcm has not read yet. So a late iteration does not
-      // mark the host as quiet.
+      // If pgcm woke up late from the sleep, an answer from the host may still be unread. In that case, do not mark the
+      // host as quiet.
       const isOnTime = now - last < 2 * INTERVAL;
       if (now - last > MAX_OWN_STALL) this.#forgetAll();
       if (now - last > FROZEN_AFTER) this.#onFrozen(now - last);

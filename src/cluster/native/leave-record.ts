@@ -12,7 +12,8 @@ const ATTEMPTS = 20;
  * function before pg_rewind or pg_basebackup changes the data.
  *
  * The function writes the record even if this member is not listed. An earlier request to add this member may still be
- * on its way to etcd. Writing the record changes its revision, so that request fails its compare-and-swap.
+ * on its way to etcd. That request succeeds only if the record's revision is unchanged (compare-and-swap). The new
+ * write changes the revision, so the earlier request fails.
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(

@@ -68,8 +68,8 @@ const REPEAT_INTERVAL: Milliseconds = 1_000;
 const BATCH_DELAY: Milliseconds = 50;
 
 /**
- * How long `follow()` batches changes during a switchover to another member. The longer wait does not delay clients:
- * the new primary publishes its own address in etcd, without waiting for this member.
+ * Replaces `BATCH_DELAY` while a switchover moves the primary to another member. This member then reports the new
+ * primary later, but clients do not depend on that report. The new primary publishes its own address in etcd.
  */
 const MOVE_BATCH_DELAY: Milliseconds = 500;
 
@@ -318,7 +318,8 @@ export class Native implements ClusterManager {
   /**
    * Starts the control loop once the cluster state has been read from etcd. That state shows whether the cluster is in
    * maintenance mode, in which the loop must not touch PostgreSQL. If etcd does not answer and this host already
-   * belongs to the cluster, the loop starts anyway. It is always safe to start PostgreSQL as a standby.
+   * belongs to the cluster, the loop starts anyway. Without etcd, the loop starts PostgreSQL only as a standby, which
+   * is always safe.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {

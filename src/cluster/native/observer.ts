@@ -58,8 +58,9 @@ const PROMOTION_STAGGER: Milliseconds = 300;
 const PORT_TIMEOUT: Milliseconds = 500;
 
 /**
- * pgcm warns if the clock skew between a standby and the primary reaches this value. Note that after a host has been
- * frozen, the measured skew can be wrong until PostgreSQL closes the old replication connection.
+ * pgcm warns if the clock skew between a standby and the primary reaches this value. The skew is measured as the time
+ * between sending and receiving the last replication message. If a host was frozen, that time can include the freeze.
+ * The skew can then be wrong until PostgreSQL closes the old replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -216,7 +217,7 @@ export class Observer {
     const { dataDirectory: data } = this.#options;
     return (
       `${data} has the system identifier ${system}, and the cluster has ${own}. If you do not need this data here, ` +
-      `stop its PostgreSQL and run: mv ${data} ${data}.${system}`
+      `stop the PostgreSQL that uses it, and run: mv ${data} ${data}.${system}`
     );
   }
 

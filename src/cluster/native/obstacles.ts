@@ -20,6 +20,6 @@ export function withoutEtcd(silent: readonly string[]): Obstacle {
         kind,
         text: `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.join(', ')}`,
         wayOut:
-          'start these hosts, or run this command on them: systemctl start pgcm-etcd (the service is called etcd if you have set it up yourself)',
+          'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd)',
       };
 }

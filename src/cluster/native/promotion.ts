@@ -21,15 +21,15 @@ export interface PromotionOptions {
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
   /**
-   * For each reachable member (including this one), returns the newest version of the entitlement record that it has
-   * seen. The record is stored in etcd, and names the primary and the members that may be promoted.
+   * Returns the newest entitlement record that each reachable member has seen. This member is included.
+   * The record is stored in etcd, and names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
   /** Returns this member's cached copy of the record. */
   readonly latest: () => EntitlementReading | undefined;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
-  /** Called when PostgreSQL is promoted, before the promotion is confirmed in the record. */
+  /** Called after PostgreSQL has been promoted, but before pgcm writes the new primary into the record. */
   readonly onPromoted: () => void;
   /** Called after each write of the record. */
   readonly onWritten: (reading: EntitlementReading) => void;
@@ -89,8 +89,8 @@ export async function becomePrimary(
       );
     }
     const confirmedAt = monotonic();
-    // Remove the barrier (step 4). This is not possible if the session has ended, because its advisory lock is gone. In
-    // that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
+    // Remove the barrier (step 4). This needs the advisory lock that `session` took. If the session has ended, the lock
+    // is gone. Then `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -145,7 +145,8 @@ interface Claimed {
  * copy is stale, the attempt fails. Then the second attempt reads the record from etcd.
  *
  * If the primary was lost, pgcm always reads the record from etcd first. The etcd leader may have failed together with
- * the primary. While etcd elects a new leader, a write may get lost, but a read just waits.
+ * the primary. A write during the election of a new etcd leader may get lost. A read waits until the election is over,
+ * so pgcm does not write the claim too early.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */
@@ -257,7 +258,8 @@ async function confirm(
     ) {
       throw new PgcmError(
         'conflict',
-        `the record in etcd now names ${record.claim?.member ?? record.primary} as the primary or the next primary`,
+        `the record in etcd now names ${record.claim?.member ?? record.primary} as the primary, ` +
+          'or as the member being promoted',
       );
     }
   }

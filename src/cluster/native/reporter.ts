@@ -59,8 +59,10 @@ export class Reporter {
 
   /**
    * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
-   * decide which of them is promoted. The saved position is not updated afterwards, because that would cause a busy
-   * loop: each report wakes the control loop, which would then report a newer position.
+   * decide which of them is promoted.
+   *
+   * The saved position then stays fixed. Otherwise pgcm would never be idle: a new position causes a new report, the
+   * report wakes the control loop, and the control loop finds an even newer position.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

@@ -12,10 +12,10 @@ export interface SecondOpinionOptions {
 }
 
 /**
- * If this member cannot reach the primary directly, this class checks through etcd whether the primary is alive.
- * Perhaps only the network between the two hosts has failed. Each member has a status report in etcd. This member
- * starts a liveness check by writing a new sequence number into its report. The primary answers by echoing that number
- * in its own report. After that, the primary counts as alive as long as its report is in etcd.
+ * If this member cannot reach the primary directly, perhaps only the network between the two hosts has failed. So this
+ * class checks through etcd whether the primary is alive. Each member has a status report in etcd. This member starts a
+ * liveness check by writing a new sequence number into its report. The primary answers by echoing that number in its
+ * own report. After that, the primary counts as alive as long as its report is in etcd.
  */
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;

@@ -32,8 +32,8 @@ const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 const MAX_ETCD_SILENCE: Milliseconds = 5_000;
 
 /**
- * While one member is being promoted, clients wait. So the other members postpone restarts and repairs, but for at most
- * this long.
+ * The maximum time for which a member postpones restarts and repairs while another member is being promoted. Such work
+ * would slow down the promotion, and clients would wait longer.
  */
 export const MAX_REPAIR_DELAY: Milliseconds = 2_000;
 
@@ -189,8 +189,8 @@ export class SharedState {
   }
 
   /**
-   * Accepts a record from the etcd watch. When this member writes the record itself, it also calls this method
-   * directly, because the watch lags a little.
+   * Accepts a record from the etcd watch. The watch lags a little. So after this member has written the record, it
+   * passes the new record directly to this method.
    */
   see(reading: EntitlementReading): void {
     if (reading.kind === 'record' && this.#record?.kind === 'record') {

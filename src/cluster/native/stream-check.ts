@@ -16,7 +16,7 @@ export interface StreamCheckOptions {
 
 /**
  * The grace period for a standby to start streaming. If the standby still does not stream after this time, pgcm
- * compares its data with the primary's.
+ * compares the standby's data with the primary's data.
  */
 const STREAM_GRACE_PERIOD: Milliseconds = 1_000;
 const COMPARE_EVERY: Milliseconds = 3_000;
@@ -84,7 +84,8 @@ export class StreamCheck {
     const now = monotonic();
     this.#silentSince ??= now;
     if (now - this.#silentSince < STREAM_GRACE_PERIOD) return 'fits';
-    // Ignore a comparison from before the last start of PostgreSQL, because the data may have been repaired since.
+    // Ignore the last comparison if PostgreSQL has restarted since then. The data may have been repaired in the
+    // meantime.
     const last = this.#comparison;
     const known = last?.timeline === record.timeline && last.at >= this.#silentSince ? last : undefined;
     if (known === undefined || now - known.at > COMPARE_EVERY) {

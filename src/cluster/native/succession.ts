@@ -8,10 +8,12 @@ export interface Candidate {
 }
 
 /**
- * Returns how many candidates come before this member in the order of promotion. Candidates with fewer failed
- * promotions come first, so that a broken standby cannot block the others for ever. In a tie, the candidate with the
- * most WAL comes first, because the others can follow it without pg_rewind. If any candidate's WAL position is unknown,
- * all positions are ignored, to keep the order consistent across members. Any remaining tie is decided by name.
+ * Returns how many candidates come before this member in the order of promotion. The candidates are sorted by:
+ *
+ * 1. Failed promotions, fewest first. So a broken standby cannot block the others for ever.
+ * 2. WAL position, highest first. The others can follow the candidate with the most WAL without pg_rewind. This step is
+ *    skipped unless every position is known, because all members must arrive at the same order.
+ * 3. Name.
  */
 export function placeOf(member: string, candidates: readonly Candidate[]): number {
   const isWalKnown = candidates.every(({ position }) => position !== 0n);

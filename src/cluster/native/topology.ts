@@ -66,7 +66,8 @@ function memberOf(
 
 function syncStateOf(role: Role, isEntitled: boolean, streams: boolean): SyncState {
   if (role === 'primary') return 'unknown';
-  // A disconnected standby has outdated data. If it counted as `async`, proxies would keep sending readers to it.
+  // A disconnected standby has outdated data. Do not report it as `async`: proxies would assume that it still
+  // replicates, and would keep sending read-only clients to it.
   if (role === 'standby' && !streams) return 'unknown';
   return isEntitled && streams ? 'sync' : 'async';
 }

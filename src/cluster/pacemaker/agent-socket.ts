@@ -54,7 +54,7 @@ export function serveAgent(
   };
   socket.setEncoding('utf8').on('data', read);
   socket.on('error', () => undefined);
-  // Pacemaker kills the agent if an action takes too long.
+  // Pacemaker kills the agent if an action takes too long. The socket then closes, and pgcm aborts the action.
   socket.once('close', () => gone.abort());
 }
 

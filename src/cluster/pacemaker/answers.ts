@@ -20,9 +20,8 @@ export interface Report extends LocalView {
 
 /**
  * The answer to Pacemaker's `monitor` action, which asks for the state of PostgreSQL.
- * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, the answer is
- * "running" even while PostgreSQL is stopped. But if PostgreSQL is stopped and `problem` is set, the answer is
- * "failed".
+ * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, a stopped PostgreSQL
+ * is reported as "running", or as "failed" if `problem` is set.
  */
 export function answerOf(
   { state, timeline, problem }: Report,

@@ -19,7 +19,7 @@ export interface ClusterPollerOptions {
  * How often pgcm polls Pacemaker:
  *     calm       once per poll interval
  *     expecting  often, because this node is about to be promoted, and pgcm then needs up-to-date cluster state
- *     settling   most often, because this node was promoted, and clients wait until pgcm publishes its address in etcd
+ *     settling   most often, because this node was promoted, and clients wait until the node's address is in etcd
  */
 type Pace = 'calm' | 'expecting' | 'settling';
 
@@ -42,8 +42,8 @@ const MOVE_PAUSE: { readonly span: Milliseconds; readonly awakeAfter: Millisecon
 };
 
 /**
- * The hint 'outdated' means that the cluster has changed since the last poll. It triggers an extra poll after this
- * delay. The delay lets the proxies switch to a new primary before crm_mon adds load.
+ * When the cluster has changed since the last poll, pgcm calls `hint('outdated')`. The poller then waits this long and
+ * runs an extra poll. The delay lets the proxies switch to a new primary before crm_mon adds load.
  */
 const PROXY_HEAD_START: Milliseconds = 250;
 

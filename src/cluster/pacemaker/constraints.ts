@@ -86,7 +86,7 @@ const parser = new XMLParser({
  * @throws PgcmError `invalid-answer`
  */
 export function parseConstraints(xml: string): readonly LocationConstraint[] {
-  // Refuse truncated output. The parser would accept it as a shorter list.
+  // Refuse truncated output. The XML parser would report no error, and would silently miss some constraints.
   if (!/(<\/constraints>|<constraints\s*\/>)\s*$/.test(xml)) {
     throw new PgcmError(
       'invalid-answer',

@@ -42,8 +42,8 @@ export interface Situation {
   /** True if pg_rewind cannot repair this member, so that it needs a full copy of the primary. */
   readonly needsCopy: boolean;
   /**
-   * True if pg_rewind failed before it changed any data. Rebuilding this member from the primary could then destroy
-   * changes that exist only on this member.
+   * True if pg_rewind failed and left the data directory untouched. The directory may then still hold transactions
+   * that no other member has. A full copy from the primary would destroy those transactions.
    */
   readonly hasOwnChanges: boolean;
 }

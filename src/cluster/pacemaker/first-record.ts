@@ -18,8 +18,8 @@ export interface FirstRecordOptions {
  * first.
  *
  * This host's option `cluster-members` must list all members. If it omitted the most recent primary, a member with less
- * WAL could create the record, and commits would be lost. So pgcm checks that the number of listed members equals
- * Pacemaker's clone-max, which is the same on all nodes.
+ * WAL could create the record, and commits would be lost. To detect an incomplete list, pgcm compares the length of the
+ * list with Pacemaker's clone-max. Unlike the option, clone-max is always the same on all nodes.
  * @returns the reason why the record cannot be created. Returns undefined if the record now exists, or if it is up to
  * another member to create it.
  */

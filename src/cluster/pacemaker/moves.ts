@@ -87,7 +87,7 @@ export class Moves {
           { retryable: true },
         );
       }
-      // If the signal is aborted, the next read throws.
+      // sleep() does not throw if the signal is aborted, but the next call of list() does.
       await sleep(CHECK_INTERVAL, signal);
     }
   }

@@ -17,7 +17,7 @@ export interface Situation {
   readonly controller: string;
   /**
    * The path of the resource agent's lock file. While this file exists, the agent refuses to start a demoted primary.
-   * The path is undefined if the agent uses no lock file, or if no Pacemaker action has failed.
+   * Undefined if the agent uses no lock file. pgcm looks up the path only after a Pacemaker action has failed.
    */
   readonly lockFile: string | undefined;
   /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
@@ -115,7 +115,7 @@ function* failedActions({ mon, resource, lockFile }: Situation): Generator<Obsta
   const remove =
     lockFile === undefined
       ? ''
-      : ` (the file ${lockFile} keeps the old primary down; if the data of the old primary have not diverged, delete this file first)`;
+      : ` (the old primary cannot start while the file ${lockFile} exists; if its data have not diverged from the new primary, delete this file before the cleanup)`;
   for (const failure of failures) {
     const node = failure['@node'];
     yield {
@@ -197,7 +197,8 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
   if (resources.some((one) => own.includes(one))) return true;
   if (pattern === undefined) return false;
   try {
-    // In Pacemaker, a leading ! selects the top-level resources that do not match. Only the clone is at the top level.
+    // A leading ! inverts the pattern. Pacemaker applies an inverted pattern only to top-level resources. So test only
+    // the clone, and not the resources inside it.
     if (pattern.startsWith('!')) return !new RegExp(pattern.slice(1)).test(resource);
     const expression = new RegExp(pattern);
     return own.some((one) => expression.test(one));

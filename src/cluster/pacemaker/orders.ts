@@ -105,8 +105,8 @@ export class Orders implements Director {
   }
 
   /**
-   * Sends the promotion score and the state of this member to Pacemaker. Each change triggers Pacemaker's scheduler,
-   * which can delay a promotion. So most changes wait until the next monitor action.
+   * Sends the promotion score and the state of this member to Pacemaker. Each new value makes Pacemaker run its
+   * scheduler, and that run can delay a promotion. So pgcm usually sends new values only during a monitor action.
    */
   #rate(local: LocalView): void {
     const { member, scores } = this.#options;
@@ -160,7 +160,8 @@ export class Orders implements Director {
   #runExclusively(work: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#queue.push(() => {
-        // `work` may have changed the state of PostgreSQL. So the next monitor action must wait for a new check.
+        // `work` may have changed the state of PostgreSQL. Forget the old state, so that the next monitor action waits
+        // until the control loop has checked PostgreSQL again.
         const forget = (): void => {
           this.#isPromotable = false;
           this.#lastReport.set(undefined);
@@ -194,8 +195,9 @@ export class Orders implements Director {
       this.#instances = order.instances;
     }
     try {
-      // Allow monitor, stop and demote even if Pacemaker and pgcm use different names for this node. If monitor or
-      // demote failed, Pacemaker would order a stop. If stop failed, Pacemaker would fence the node.
+      // Allow monitor, stop and demote even if Pacemaker and pgcm use different names for this node. Refusing them
+      // would get the node fenced: Pacemaker reacts to a failed monitor or demote with a stop, and to a failed stop
+      // with fencing.
       if (node !== member && !['monitor', 'stop', 'demote'].includes(action)) {
         const text = `Pacemaker calls this node ${node}, and pgcm calls it ${member}: set member-name = "${node}"`;
         throw new PgcmError('usage', text);
@@ -204,8 +206,8 @@ export class Orders implements Director {
         const why = parameterConflicts(parameters);
         if (why !== undefined) throw new PgcmError('usage', why);
       }
-      // When Pacemaker restarts, it loses the promotion scores. Its first monitor action is then a "probe". So after a
-      // probe, pgcm sends the score again.
+      // When Pacemaker restarts, it loses the promotion scores. After a restart, Pacemaker always runs a one-off
+      // monitor action (`isProbe`). So pgcm sends the score again whenever it gets such an action.
       if (order.isProbe) scores.forget();
       return await this.#carryOut(order, signal);
     } catch (error) {
@@ -292,7 +294,8 @@ export class Orders implements Director {
       await this.#untilUp(() => false, signal);
       await this.#runExclusively(async () => {
         if (this.#parts === undefined) return;
-        // Clients are waiting. To save time, skip `#isPrimary` if the member is already known to be promotable.
+        // Clients are waiting. `#isPrimary` checks again whether this member may be promoted, which takes time. Skip
+        // that check if the control loop has already found the member promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
         // The move counts as planned if the old primary has reported that it stepped down. If its host is dead, there
@@ -305,7 +308,7 @@ export class Orders implements Director {
           { ...promoted },
           `this member is the primary of timeline ${promoted.timeline}`,
         );
-        // Clients do not wait for this call, because the address of the new primary is already in etcd.
+        // Sending the score does not delay clients, because the address of the new primary is already in etcd.
         await scores.set(primaryScore(promoted.timeline));
       });
     } catch (error) {
@@ -351,8 +354,9 @@ export class Orders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. An
-      // earlier answer would report a slow primary as a standby, and Pacemaker would restart PostgreSQL.
+      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. If
+      // pgcm answered before then, it would report a primary that responds slowly as a standby. Pacemaker would then
+      // restart PostgreSQL.
       if (report.isKnown) {
         return answerOf(report, this.#options.member, this.#mayStart, this.#parts?.shared.trusted);
       }

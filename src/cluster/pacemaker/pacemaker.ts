@@ -27,7 +27,7 @@ export interface PacemakerConfig {
   readonly 'pacemaker-resource': string;
   /** The timeout for one read-only command, such as crm_mon. */
   readonly 'pacemaker-get-timeout': Milliseconds;
-  /** This option is set only for the pgcm commands that poll Pacemaker. */
+  /** The time between two polls of Pacemaker. Only `pgcm supervise` has this option. */
   readonly 'pacemaker-poll-interval'?: Milliseconds;
   /** The resource agent that runs PostgreSQL. */
   readonly 'pacemaker-agent'?: 'stock' | 'pgcm';
@@ -65,7 +65,7 @@ export class Pacemaker implements ClusterManager {
   /** Maps node names to Corosync node ids. Updated by each call of `look`. */
   #nodeIds: ReadonlyMap<string, string> = new Map();
 
-  /** @param builtIn runs PostgreSQL for pgcm's own resource agent. It is undefined with any other agent. */
+  /** @param builtIn the part of pgcm that runs PostgreSQL. Set only if the cluster uses pgcm's own resource agent. */
   constructor(
     config: PacemakerConfig,
     readonly builtIn?: BuiltInManager,
@@ -155,8 +155,8 @@ export class Pacemaker implements ClusterManager {
     const [mon, constraints] = await Promise.all([this.#mon(signal), this.#moves.constraints(signal)]);
     const { current_dc: controller } = mon.summary;
     const topology = topologyOf(mon, this.#resource);
-    // If the cluster has no designated controller (DC), pgcm already reports that as a missing quorum. Use the state
-    // IDLE, so that pgcm does not also report Pacemaker as busy.
+    // If the cluster has no designated controller (DC), pgcm already reports a missing quorum. In that case, treat the
+    // controller as idle, so that pgcm does not also report Pacemaker as busy.
     const name = controller['@present'] ? controller['@name'] : undefined;
     const state = name === undefined ? IDLE : await settledState(this.#tools, name, BUSY_THRESHOLD, signal);
     const lockFile = mon.failures.length > 0 ? await this.#agent.lockFile(mon, signal) : undefined;
@@ -172,10 +172,11 @@ export class Pacemaker implements ClusterManager {
   }
 
   /**
-   * Restarts the old primary on this node as a standby. The agent ocf:heartbeat:pgsql refuses to start a demoted
-   * primary until the agent's lock file is removed. Also, Pacemaker records a failure when its next monitor operation
-   * finds the old primary down. So `rejoin` first waits until Pacemaker shows the old primary as down. Then `rejoin`
-   * removes the lock file, and clears the failure with `crm_resource --cleanup`.
+   * Restarts the old primary on this node as a standby:
+   * 1. Waits until Pacemaker notices that the old primary is down. Pacemaker records this as a failure.
+   * 2. Removes the lock file of the agent ocf:heartbeat:pgsql. While this file exists, the agent refuses to start a
+   *    demoted primary.
+   * 3. Clears the recorded failure with `crm_resource --cleanup`.
    */
   async rejoin(signal: AbortSignal): Promise<void> {
     const node = await this.localName(signal);
@@ -191,8 +192,8 @@ export class Pacemaker implements ClusterManager {
         );
       }
       if (role === 'stopped' || failed || monotonic() >= limit) return this.#agent.rejoin(mon, node, signal);
-      // Pacemaker shows this node as a standby. If there is no lock file, nothing needs to be done. With a lock file,
-      // PostgreSQL is in fact down, so wait until Pacemaker notices that.
+      // Pacemaker shows this node as a standby. If there is no lock file, nothing needs to be done. If the lock file
+      // exists, the agent cannot have started the standby. Then wait until Pacemaker notices that PostgreSQL is down.
       if (!(await this.#agent.keepsDown(mon, signal))) return;
       await sleep(REJOIN_CHECK_INTERVAL, signal);
     }

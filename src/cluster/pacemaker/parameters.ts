@@ -65,8 +65,8 @@ export function parameterConflicts(
   }
   if (found.length === 0) return undefined;
   return (
-    `${found.join('; ')}. pgcm uses its options, not these parameters. If an option is wrong, correct it ` +
-    'on this host, and restart pgcm supervise. If a parameter is wrong, correct the resource in Pacemaker'
+    `${found.join('; ')}. pgcm uses its own options, not the resource parameters. If an option is wrong, ` +
+    'correct it on this host, and restart pgcm supervise. If a parameter is wrong, correct the resource in Pacemaker'
   );
 }
 

@@ -16,7 +16,10 @@ export interface Situation {
   /** The record in etcd that lists who may be promoted. Undefined if the record is missing or cannot be trusted. */
   readonly record: Entitlement | undefined;
   readonly local: LocalView;
-  /** True if Pacemaker has demoted or started this member, but PostgreSQL is not yet running as a standby. */
+  /**
+   * True while pgcm is bringing PostgreSQL up as a standby. pgcm does this after Pacemaker has asked it to start or to
+   * demote this member.
+   */
   readonly comesBack: boolean;
   /** True if this member was the most recent primary, and a standby is eligible to replace it. */
   readonly hasSuccessor: boolean;
@@ -50,9 +53,10 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
       return { score, state: 'wal receiver not streaming', dataStatus: 'DISCONNECT' };
     }
     default: {
-      // Send nothing during a switchover, because a changed node attribute would make Pacemaker's scheduler run while
-      // clients wait. If the primary has died, send -INFINITY, so that Pacemaker promotes another member.
+      // In a switchover, the old primary is down only until it comes back as a standby. Send nothing in that case: a
+      // changed node attribute would make Pacemaker's scheduler run while clients wait.
       if (comesBack && hasSuccessor) return undefined;
+      // In all other cases, send -INFINITY. If the primary has died, this makes Pacemaker promote another member.
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';
       return { score: '-INFINITY', state, dataStatus: 'DISCONNECT' };
     }
@@ -60,8 +64,8 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
 }
 
 /**
- * Each new primary gets a higher score than any earlier primary. Otherwise Pacemaker would promote the old primary
- * again.
+ * The score grows with the timeline, so a new primary always has a higher score than the old one. This keeps Pacemaker
+ * from promoting the old primary again.
  */
 export function primaryScore(timeline: number): number {
   return 1_000 + timeline;

@@ -69,8 +69,8 @@ function failed(what: string, { status, stdout, stderr }: ExecResult): PgcmError
 
 /**
  * Waits up to `within` milliseconds for the designated controller (DC) to become idle, and returns its last state, such
- * as `S_IDLE`. The DC makes Pacemaker's decisions. A single reading could mislead: even in a quiet cluster, an
- * attribute change or a periodic check keeps the DC busy for a few milliseconds.
+ * as `S_IDLE`. The DC makes Pacemaker's decisions. This function checks the state repeatedly, because the DC is
+ * sometimes busy even in a quiet cluster: an attribute change or a periodic check occupies it for a few milliseconds.
  * @param name the node of the designated controller. This node must exist. Otherwise crmadmin would wait for an answer
  * until the timeout.
  */

@@ -12,7 +12,7 @@ export interface ClusterPollerOptions {
 
 /**
  * How often pgcm reads the list of members, which rarely changes. While the primary is lost, pgcm reads the list more
- * often. The list shows whether a member still holds Patroni's leader lock.
+ * often, because the list also shows which member holds Patroni's leader lock.
  */
 const LIST_INTERVAL = { calm: 5_000, lost: 1_000 } as const;
 
@@ -86,7 +86,8 @@ export class ClusterPoller {
       try {
         await members.list(signal);
       } catch (error) {
-        // pgcm keeps polling the members that it already knows. Their answers show who is the primary.
+        // Report the error only if no members are known. Otherwise pgcm can still find the primary by polling the known
+        // members.
         if (members.names.length === 0) onAttempt({ began, kind: 'failed', error });
       }
       for (const name of members.names.filter((one) => !asking.has(one))) {

@@ -109,8 +109,8 @@ export class Members {
   }
 
   /**
-   * Asks a member whether it is the primary. If the previous request to this member has just timed out, returns that
-   * timeout without asking again. Otherwise a hanging member would delay every check. Never throws.
+   * Asks a member whether it is the primary. A hanging member must not delay every check. So if the previous request to
+   * this member has just timed out, this method returns that result and sends no new request. Never throws.
    */
   async ask(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     const last = this.#answers.get(member);
@@ -124,7 +124,8 @@ export class Members {
   async askAnew(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     try {
       // `signal` may live as long as the daemon. SharedQuestions adds an abort listener to the signal that it gets, and
-      // never removes the listener. To avoid a memory leak, pass a short-lived signal instead.
+      // never removes the listener. With `signal`, these listeners would pile up. So SharedQuestions gets the
+      // short-lived signal `on` instead.
       return await runWithDeadline(`asking Patroni on ${member}`, 2 * this.#rest.timeout, signal, (on) =>
         this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );
@@ -210,8 +211,8 @@ export class Members {
     }
     const topology = topologyOf({ ...known, news: this.#answers });
     const { primary } = topology;
-    // If there is exactly one primary, the view gets the timestamp of that primary's answer. Otherwise the view gets
-    // the timestamp of the oldest answer.
+    // `began` shows how old the view is. If there is exactly one primary, `began` is the time when pgcm asked that
+    // primary. Otherwise the oldest of the cached answers determines `began`.
     const decisive = primary.kind === 'one' ? [this.#answers.get(primary.name)] : [...this.#answers.values()];
     const began = Math.min(...decisive.map((news) => news?.began ?? 0));
     return { began, view: { topology, addresses: this.#addresses } };

@@ -13,7 +13,7 @@ export interface Situation {
   readonly host: string;
 }
 
-/** Everything in Patroni that matters for a switchover, except the state of each member. */
+/** Lists the problems in Patroni that affect a switchover. Does not check whether the members are healthy. */
 export function obstaclesOf({ cluster, settings, access, host }: Situation): readonly Obstacle[] {
   return [
     ...(access === undefined ? [] : refusalOf(access.answer, access.member, host)),
@@ -51,8 +51,8 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
 }
 
 /**
- * Reports an obstacle if Patroni is paused (`patronictl pause`). A paused Patroni refuses scheduled switchovers. pgcm
- * needs them, because it schedules each switchover to start a moment later.
+ * Reports an obstacle if Patroni is paused (`patronictl pause`). pgcm never asks Patroni for an immediate switchover:
+ * it schedules each one a few milliseconds ahead. A paused Patroni refuses scheduled switchovers.
  */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;
@@ -79,7 +79,7 @@ function* pendingRestarts({ members }: Cluster): Generator<Obstacle> {
     if (pending !== true) continue;
     const text =
       role === 'leader'
-        ? `${name} has new settings that need a restart: the switchover will restart PostgreSQL on this member`
+        ? `${name} has new settings that need a restart: they will take effect when the switchover restarts PostgreSQL on ${name}`
         : `${name} has new settings that need a restart: as the new primary, ${name} would still run with the old settings`;
     yield {
       kind: 'pending-restart',

@@ -53,8 +53,8 @@ export class Rest {
 
   /**
    * Sends a request that changes something. Patroni may require a password for such a request.
-   * @throws PgcmError with the same codes as `get()`. The code is `refused` if the password would be sent over http
-   * although `isEncrypted` is set.
+   * If `isEncrypted` is set, this method refuses to send the password to an http URL.
+   * @throws PgcmError with the code `refused` in that case. Other failures have the same codes as in `get()`.
    */
   change(
     method: 'POST' | 'DELETE',
@@ -65,7 +65,8 @@ export class Rest {
   ): Promise<Answer> {
     const { login, isEncrypted } = this.#options;
     if (login !== undefined && isEncrypted && !url.startsWith('https:')) {
-      const why = 'the password was not sent: all patroni-urls use https, but this address does not';
+      const why =
+        'the password was not sent: this URL uses http, although patroni-urls lists only https URLs';
       return Promise.reject(new PgcmError('refused', `${method} ${url}: ${why}`));
     }
     const text = body && JSON.stringify(body);

@@ -34,14 +34,16 @@ const FIRST_LEAD_TIME: Milliseconds = 50;
 /** After Patroni accepts a switchover request, the request may take this long to appear in GET /cluster. */
 const MAX_LISTING_DELAY: Milliseconds = 1_000;
 
-/** pgcm never schedules a switchover further ahead than this. So a later switchover comes from an administrator. */
+/** If a switchover is scheduled further ahead than this, the request came from an administrator, not from pgcm. */
 const MAX_LEAD_TIME: Milliseconds = 60_000;
 
 /**
  * Requests switchovers through POST /switchover. pgcm schedules each switchover a few milliseconds ahead, instead of
- * asking for an immediate one. Patroni lists scheduled requests in GET /cluster, so `pgcm supervise` does not have to
- * remember them. Patroni deletes a request once a new primary is chosen. Patroni also deletes the request if the old
- * primary cannot begin the switchover.
+ * asking for an immediate one. The reason is that Patroni lists scheduled requests in GET /cluster. There, every
+ * `pgcm supervise` can see whether a switchover is pending.
+ *
+ * Patroni deletes a request once a new primary is chosen. Patroni also deletes the request if the old primary cannot
+ * begin the switchover.
  */
 export class Switchovers {
   readonly #parts: SwitchoverParts;
@@ -53,8 +55,8 @@ export class Switchovers {
   /**
    * Asks Patroni to make `member` the primary, and returns once the old primary begins to shut down. If Patroni already
    * has a request that is due within a minute, no second request is sent.
-   * @throws PgcmError with the code `refused` or `no-primary` if this call did not start a switchover. The code is
-   * `in-doubt` if Patroni might still move the primary.
+   * @throws PgcmError with the code `refused` or `no-primary` if this call certainly did not start a switchover
+   * @throws PgcmError with the code `in-doubt` if Patroni might still move the primary
    */
   async request(member: string, signal: AbortSignal): Promise<void> {
     const { members, onMove } = this.#parts;
@@ -73,8 +75,8 @@ export class Switchovers {
 
   /**
    * Waits until the target has replayed all WAL that the primary had written at the start of this call. Clients are
-   * paused, so no commit is lost, even if the target is an asynchronous standby. Without this wait, Patroni would
-   * promote the target even if it were far behind.
+   * paused, so they add no new commits. After the wait, the target therefore has every commit, even if it is an
+   * asynchronous standby. Without this wait, Patroni would promote the target even if it were far behind.
    * @throws PgcmError with the code `refused` if the target does not catch up in time
    * @throws PgcmError with the code `no-primary` if `leader` is no longer the primary. For example, another `pgcm
    * supervise` may have run a switchover.
@@ -112,9 +114,9 @@ export class Switchovers {
    * member, the leader would not act immediately.
    *
    * The leader refuses a scheduled time in the past, so pgcm corrects for clock skew. pgcm reads the leader's clock
-   * from the HTTP Date header, which has only whole seconds. If the local time is within that second, pgcm assumes no
-   * skew. Otherwise, pgcm uses the nearer end of that second as the leader's time. If the leader still refuses, pgcm
-   * retries with a later time.
+   * from the HTTP Date header, which has only whole seconds. For example, 12:00:05 can mean any time from 12:00:05.000
+   * to 12:00:05.999. From this range, pgcm picks the time that is closest to its own clock. If the leader still
+   * refuses, pgcm retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -146,8 +148,8 @@ export class Switchovers {
   async #untilStopping(leader: string, signal: AbortSignal): Promise<void> {
     const began = monotonic();
     while (!signal.aborted && monotonic() - began < DECISION_TIMEOUT) {
-      // First check whether the request is still pending, and then whether the leader is still the primary. If Patroni
-      // begins the switchover between the two checks, the second check shows that the leader is stopping.
+      // The order matters: first check whether the request is pending, then whether the leader is still the primary.
+      // In the reverse order, a switchover that runs between the two checks would look like a dropped request.
       const isPending = await this.#isPending(leader, signal).catch(() => true);
       const news = await this.#parts.members.ask(leader, signal);
       // A missing answer proves nothing: the host might just be busy.

@@ -50,8 +50,9 @@ export function topologyOf({ cluster, settings, news }: PatroniState): Topology 
 }
 
 /**
- * Whether the member accepts writes. pgcm can rely on Patroni's status here. Patroni sets the state to `stopping`
- * before PostgreSQL stops. During a promotion, Patroni reports the role `replica` until the promotion is complete.
+ * Whether the member accepts writes. The status that Patroni reports is enough to decide this, for two reasons:
+ * - Patroni sets the state to `stopping` before PostgreSQL stops.
+ * - During a promotion, Patroni reports the role `replica` until the promotion is complete.
  */
 export function isPrimary(news: MemberAnswer | undefined): boolean {
   if (news?.kind !== 'answered' || !news.leads) return false;

@@ -65,7 +65,7 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
     log.warn(
       events.configWarning,
       { option: 'etcd-keep-alive-time' },
-      'this value is too short. pgcm uses 5s, because etcd closes connections that send keepalive pings more often',
+      'this value is too short. pgcm uses 5s instead, because etcd disconnects clients whose keepalive pings are less than 5s apart',
     );
   }
   const open = (urls: readonly string[]): readonly Member[] =>
@@ -267,8 +267,8 @@ export class Etcd {
   async moveLeader(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
-    // Do not use `repeatable` here, because it treats any successful answer as proof that etcd works. A member answers
-    // this call even without quorum.
+    // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: it would treat
+    // the answer as proof that etcd works.
     return moveLeader(current, { signal, timeout: this.timeout });
   }
 
@@ -304,9 +304,9 @@ export class Etcd {
   }
 
   /**
-   * Cancels all calls and watches, and stops renewing leases. After that, only a pending connection attempt can keep
-   * the process alive. gRPC cannot cancel such an attempt, which takes up to two minutes if the host does not answer.
-   * So a program that must exit immediately has to call process.exit.
+   * Cancels all calls and watches, and stops renewing leases. However, gRPC cannot cancel a pending connection
+   * attempt. If the host does not answer, that attempt keeps the process alive for up to two minutes. So a program that
+   * must exit immediately has to call process.exit.
    */
   close(): void {
     this.#members.close();

@@ -71,8 +71,9 @@ function parseUrl(text: string): URL | undefined {
 }
 
 /**
- * Returns the port of an endpoint, 2379 by default. `url.port` is empty if the URL has no port, but also for :80 with
- * http and :443 with https. To tell these cases apart, this function checks the unparsed `text`.
+ * Returns the port of an endpoint, 2379 by default. `url.port` is empty in two cases: the URL has no port, or it has
+ * the standard port of its scheme (80 for http, 443 for https). To tell these cases apart, this function checks the
+ * unparsed `text`.
  */
 function portOf(text: string, url: URL): string {
   if (url.port !== '') return url.port;

@@ -23,8 +23,10 @@ export class MemberFailure extends Error {
 }
 
 /**
- * Matches etcd's errors for an invalid or missing login token. They occur when the token has expired, etcd was
- * restarted, or authentication was just enabled.
+ * Matches etcd's errors for an invalid or missing login token. These errors have three causes:
+ * - The token has expired.
+ * - etcd was restarted.
+ * - Authentication was just enabled in etcd.
  */
 const BAD_TOKEN = /invalid auth token|user name is empty|revision of auth store is old/;
 

@@ -22,8 +22,9 @@ export type GuardedOutcome =
  * - If the answer to a write is lost, it is safe to retry the write, even on another etcd member.
  * - If a frozen etcd member forwards a write late, that write cannot overwrite a newer value.
  *
- * This class does overwrite changes by other processes: if the comparison fails, it reads the new revision and writes
- * again. If nobody else has changed the key, a write takes one round trip.
+ * If another process has changed the key, etcd rejects the write. This class then reads the key's new revision and
+ * retries, so the other process's change is overwritten. If nobody else has changed the key, a write takes one round
+ * trip.
  *
  * The caller must not run two writes concurrently.
  */

@@ -15,9 +15,10 @@ const USABLE_FRACTION = 0.9;
 
 /**
  * An etcd lease that is renewed until it is released. If renewals keep failing, the signal `lost` is aborted before the
- * lease can expire in etcd. To guarantee this, the countdown starts when a successful renewal was sent, not when etcd
- * answered. The countdown also ends a tenth of the TTL early, as a safety margin. Times are measured on the monotonic
- * clock. If somebody revokes the lease in etcd, `lost` is aborted at the next renewal.
+ * lease can expire in etcd. To guarantee this, the class runs its own countdown after each successful renewal. It
+ * counts from the moment when the request was sent, not from the answer. As a safety margin, the countdown lasts only
+ * 90% of the TTL. Times are measured on the monotonic clock. If somebody revokes the lease in etcd, `lost` is aborted
+ * at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -36,7 +37,7 @@ export class Lease {
   static async grant(etcd: LeaseCalls, ttl: number, signal: AbortSignal): Promise<Lease> {
     const sentAt = monotonic();
     const granted = await etcd.grantLease(ttl, signal);
-    // etcd may grant a different time to live than requested. The shorter of the two times is always safe.
+    // etcd may grant a different time to live than requested. To be safe, use the shorter one.
     const lease = new Lease(etcd, granted.id, Math.min(ttl, granted.ttl) * 1_000, sentAt);
     lease.#keeping = lease.#keep();
     return lease;
@@ -52,9 +53,9 @@ export class Lease {
   }
 
   /**
-   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. Read `lost` again
-   * before each action that needs the lease, because this getter checks whether the lease has expired. A timer runs the
-   * same check, but the timer can fire late if this process was frozen or busy.
+   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. A timer checks
+   * whether the lease has expired, but can fire late if this process was frozen or busy. So this getter checks too. Do
+   * not rely on a saved signal: read `lease.lost` before each action that needs the lease.
    */
   get lost(): AbortSignal {
     this.check();
@@ -125,7 +126,7 @@ export class Lease {
     this.#lose(
       this.#lastError === ''
         ? `this process did not run for ${formatDuration(Math.round(this.#ttl * USABLE_FRACTION))}`
-        : `etcd has not confirmed its renewal in time: ${this.#lastError}`,
+        : `etcd did not confirm the renewal in time: ${this.#lastError}`,
     );
   }
 

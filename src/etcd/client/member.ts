@@ -20,7 +20,7 @@ export interface Limits {
 }
 
 /**
- * The client classes of the etcd3 library make their calls through this object. Example:
+ * The object that sends calls to etcd. Pass it to a client class of the etcd3 library. Example:
  * `new KVClient(member.within(limits)).range(...)`.
  */
 export type Caller = ICallable<Member>;
@@ -115,7 +115,8 @@ export class Member {
     } catch (error) {
       if (!(error instanceof MemberFailure)) throw error;
       // If someone turns on authentication after we have connected, we have no token yet. etcd then takes the user name
-      // from the client certificate. So the error is "permission denied", and does not mention the missing token.
+      // from the client certificate. If that user lacks the rights for the call, etcd reports "permission denied"
+      // instead of a missing token.
       const noToken = this.#options.auth !== undefined && metadata.get('token').length === 0;
       const denied = noToken && error.message.includes('permission denied');
       if (error.kind !== 'bad-token' && !denied) throw error;
@@ -143,8 +144,8 @@ export class Member {
   }
 
   /**
-   * Returns the login token, and logs in if there is none. All waiting calls share one login, so aborting one call must
-   * not cancel the login.
+   * Returns the login token, and logs in if there is none. Concurrent calls wait for the same login. If one call is
+   * aborted, the login continues for the others.
    */
   #sharedToken(limits: Limits): Promise<string> {
     const { auth } = this.#options;

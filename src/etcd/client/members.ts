@@ -222,7 +222,7 @@ export class Members {
   }
 
   /**
-   * Sends the call to the first member. If that member fails or is slow, sends the call to the next member too, and so
+   * Sends the call to the current member. If that member fails or is slow, the next member gets the call too, and so
    * on. The first successful answer wins.
    */
   #round<T>(signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<Outcome<T>> {

@@ -131,9 +131,8 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // 'guarded' means that the transaction failed, although the key's revision appears unchanged. We pass no
-        // `guard` conditions, so another process must have created the key and deleted it again during this write.
-        // Retry.
+        // put() returns 'guarded' if etcd rejected the write, but the key looks unchanged. Here, this happens only if
+        // another process created the key just before our write, and deleted it right afterwards. So retry.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);
@@ -187,7 +186,7 @@ const REWRITE_BACKOFF: Backoff = { min: 1_000, max: 10_000 };
 
 /**
  * Decides whether the key must be written again, by comparing our last write with what the watch reports. The watch
- * event for our write can arrive before etcd's reply to that write.
+ * may report our write before or after etcd has acknowledged it. This class handles both cases.
  */
 export class RegisteredKey {
   #written: { readonly text: string; readonly revision: Revision } | undefined;

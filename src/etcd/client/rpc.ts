@@ -14,7 +14,7 @@ type ServiceClient = new (
 
 /**
  * The client classes for etcd's gRPC services, built from the .proto files in the npm package etcd3. From that package,
- * import only etcd3/lib/rpc.js. The rest would waste 5 MB of memory in each process.
+ * import only etcd3/lib/rpc.js. Importing the whole package would waste 5 MB of memory in each process.
  */
 const serviceClients = loadServices();
 

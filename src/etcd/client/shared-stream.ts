@@ -140,7 +140,10 @@ export class SharedStream {
     watcher.onEnd(canceled(this.#member, response));
   }
 
-  /** Called when etcd refuses a watch. This stream's auth token may have expired, so new watches need a new stream. */
+  /**
+   * Called when etcd refuses a watch. The cause may be that this stream's auth token has expired. So new watches must
+   * use a new stream.
+   */
   #refused(): void {
     this.#isUsable = false;
   }
@@ -173,7 +176,7 @@ function canceled(member: Member, { compact_revision, cancel_reason }: IWatchRes
       `etcd has already compacted its history before revision ${compact_revision}`,
     );
   }
-  // etcd also cancels a watch when the auth token has expired. The client gets a new token the next time it reads a
+  // etcd also cancels a watch when the auth token has expired. pgcm replaces an expired token the next time it reads a
   // key.
   const reason = cancel_reason === '' ? 'etcd gave no reason' : cancel_reason;
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
@@ -225,9 +228,11 @@ class Heartbeat {
     this.#ask();
     if (this.#support.answers === 'never' || this.#cancelTimeout !== undefined) return;
     this.#cancelTimeout = patientTimer(TIMEOUT, () => {
-      // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. It may be
-      // frozen, so end this stream. It may be old, so disable the timeout until the member answers a progress request.
-      // Otherwise every stream to an old etcd would time out.
+      // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. pgcm cannot
+      // tell which, so it handles both cases:
+      // - In case the member is frozen, end this stream.
+      // - In case the member is old, switch off this timeout. Otherwise every later stream would time out too.
+      // The timeout applies again as soon as the member answers a progress request.
       if (this.#support.answers === 'not-known') this.#support.answers = 'never';
       this.#onSilence(`this etcd member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
     });

@@ -45,13 +45,13 @@ export class View {
   }
 
   /**
-   * Detects that etcd was restored from a backup. This view has seen every change up to revision `before`. So if a read
-   * returns an unseen change at or below that revision, etcd's history was replaced. This check works even if new
-   * writes since the restore have raised etcd's revision above `before`. Comparing cluster IDs would not work, because
-   * a restore can keep the ID.
+   * Detects that etcd was restored from a backup. This view has seen every change up to revision `before`. So a key
+   * that was last changed at or before that revision must be the same in the read and in this view. If it differs, etcd
+   * was restored. This check works even if new writes since the restore have raised etcd's revision above `before`.
+   * Comparing cluster IDs would not work, because a restore can keep the ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
-    // If the watch delivered changes during the read, this view cannot be compared with the result of the read.
+    // Skip the check if the watch has updated this view during the read. A difference would then prove nothing.
     if (this.#asOf !== before) return false;
     return keys.some((kv) => kv.modRevision <= before && !this.#has(kv));
   }
@@ -73,8 +73,8 @@ export class View {
       changed = true;
       if (change.kind === 'put') this.#keys.set(change.kv.key, change.kv);
       else this.#keys.delete(change.key);
-      // Do not use the revision in the header of the watch response, because changes with lower revisions may still
-      // follow.
+      // Advance only to the revision of this change. The header of the watch response also has a revision, but it can
+      // be ahead of changes that the watch has not delivered yet.
       if (revision > this.#asOf) this.#asOf = revision;
     }
     return changed;

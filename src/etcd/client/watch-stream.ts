@@ -14,7 +14,7 @@ export interface WatchStream {
   readonly url: string;
   /** Resolves when the watch ends. The value says why it ended. Never rejects. */
   readonly ended: Promise<MemberFailure>;
-  /** Ends the watch. `ended` then reports the `why` argument as the reason. */
+  /** Ends the watch. The promise `ended` then resolves with `why` as its message. */
   close(why?: string): void;
 }
 

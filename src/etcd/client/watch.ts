@@ -125,8 +125,8 @@ class Follower {
       if (stopped() || !this.#view.apply(changes) || due) return;
       due = true;
       // Hundreds of proxies may write at the same time, so changes that arrive together cause only one call to
-      // `onState`. Make that call even if the watch has just ended. The changes are already in the cache (`#view`), so
-      // the next read would see nothing new and would not call `onState`.
+      // `onState`. Make that call even if the watch has just ended. Otherwise `onState` would miss these changes: the
+      // next read reports only what differs from the cache (`#view`), and the cache already contains them.
       setImmediate(() => {
         due = false;
         if (!signal.aborted) this.#report({ stop });

@@ -59,7 +59,7 @@ export const memberReport = new JsonRecord<MemberReport>(
           'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
       }),
     asks: count(
-      'A member that cannot reach the primary asks through etcd whether the primary is alive. This field is the sequence number of its last liveness check, or 0 if it has sent none.',
+      'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
     ),
     answers: count(
       'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
@@ -86,7 +86,7 @@ const folder = {
   maintenance: `${keys.coordination}maintenance`,
 } as const;
 
-/** How long etcd keeps the last status report of a dead member. This time does not delay a failover. */
+/** How long etcd keeps the last status report of a dead member. A failover does not wait for it to expire. */
 const REPORT_TTL: Milliseconds = 10_000;
 
 export class EtcdCoordinationStore implements CoordinationStore {

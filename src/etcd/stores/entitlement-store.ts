@@ -34,8 +34,8 @@ const json = z.object({
   ),
   entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
     description:
-      'The primary and the standbys that have every acknowledged commit. Each member name maps to the WAL position ' +
-      'at which the member was added to this list.',
+      'Lists the primary, and each standby that has every acknowledged commit. Each member name maps to the WAL ' +
+      'position at which the member was added to this list.',
   }),
   highest: timeline('The highest timeline that was ever reserved for a promotion.'),
 });
@@ -92,8 +92,8 @@ export class EtcdEntitlementStore implements EntitlementStore {
       { ...this.#options, range: { key: keys.entitlement }, log: this.#log },
       ({ kvs, restored }) => {
         // After etcd is restored from a backup, the record can have a lower revision than before. Callers of `follow`
-        // would ignore the record as stale. So first tell them that the record is missing, which makes them accept the
-        // next record with any revision.
+        // would ignore the record as stale. So first report the record as missing. The callers then accept the next
+        // record, even if its revision is lower.
         if (restored) onReading({ kind: 'missing', revision: 0n });
         const reading = readingOf(kvs[0]);
         if (reading.kind === 'missing' && last?.kind === 'missing') return;

@@ -78,7 +78,7 @@ export const switchoverReport = new JsonRecord(
 );
 
 /**
- * How many reports are kept. This is also the most reports that `add` deletes in one transaction. So the number must
+ * How many reports are kept. `add` also deletes up to this many old reports in one transaction. So the number must
  * stay below 128, etcd's limit for the operations in a transaction.
  */
 const MAX_REPORTS = 100;

@@ -20,7 +20,7 @@ export function lockPrefix(masterKey: string): string {
   return `${masterKey}/`;
 }
 
-/** Returns the key of the lock holder, which is the oldest key. Pass all keys under `lockPrefix()`. */
+/** Returns the oldest key, which belongs to the lock holder. `keys` must contain every key under `lockPrefix()`. */
 export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
   return keys.reduce<KeyValue | undefined>(
     (first, kv) => (first === undefined || kv.createRevision < first.createRevision ? kv : first),

@@ -66,14 +66,14 @@ export class EtcdLockView implements LockView {
       const sentAt = monotonic();
       const left = await this.#etcd.leaseTimeToLive(lease, signal);
       if (left === undefined) return 'ended';
-      // A different term means that etcd has elected a new leader. A new leader extends all leases, even those of dead
-      // processes, and that would look like a renewal. So start the check again.
+      // `term` changes when etcd elects a new leader. A new leader extends all leases, even those of dead processes,
+      // and that would look like a renewal. So start the check again.
       if (left.term !== term) [term, begun, earliest] = [left.term, sentAt, Infinity];
       // Calculate the lease's expiry time on the local clock. Without a renewal, this time stays the same, apart from
       // rounding.
       earliest = Math.min(earliest, monotonic() + left.remaining);
-      // etcd reports a remaining TTL of 0 for up to two seconds after a lease expires. During that time, the calculated
-      // expiry time gets later without any renewal. So a TTL of 0 never counts as a renewal.
+      // etcd reports a remaining TTL of 0 for up to two seconds after a lease expires. The calculated expiry time
+      // (now + 0) then advances with the clock, which would look like a renewal. So ignore a TTL of 0 here.
       if (left.remaining > 0 && sentAt + left.remaining > earliest + TTL_TOLERANCE) return 'renewed';
       if (monotonic() - begun > left.granted / 2) return 'silent';
     } while ((await sleep(LEASE_POLL_INTERVAL, signal)) === 'elapsed');

@@ -57,8 +57,8 @@ export class EtcdFailoverLock implements FailoverLock {
 
   async #acquireWith(lease: Lease, holder: LockHolder, signal: AbortSignal): Promise<HeldLock> {
     const key = lockKey(this.#masterKey, lease.id);
-    // repeatableTxn tries again if etcd's answer is lost. The comparison fails only if an earlier attempt has already
-    // written our key, so the result can be ignored.
+    // repeatableTxn tries again if etcd's answer is lost. If `compare` then fails, an earlier attempt has already
+    // written our key. Either way the key is written, so ignore the result.
     await this.#etcd.repeatableTxn(
       {
         compare: [{ key, createRevision: 0n }],
@@ -158,7 +158,10 @@ function lostError(lease: Lease): PgcmError {
  * key.
  */
 export class EtcdHeldLock implements HeldLock {
-  /** Our lock key in etcd. A write that needs the lock succeeds only if this key still exists and was not recreated. */
+  /**
+   * Our lock key in etcd. Some writes to etcd need the lock. They fail once this key has been deleted, even if somebody
+   * creates the key again.
+   */
   readonly key: string;
   readonly revision: Revision;
   readonly #lease: Lease;

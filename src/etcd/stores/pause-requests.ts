@@ -21,13 +21,14 @@ export const pauseRequest = new JsonRecord(
     id: id('The id of the switchover.'),
     phase: choice(
       ['pause', 'release', 'abort'],
-      'pause: make clients wait. release: resume clients once PgBouncer uses the new route or a later one. ' +
-        'The field `release` identifies the new route. abort: resume clients without waiting for a new route.',
+      'In phase `pause`, clients wait. ' +
+        'In phase `release`, they continue once PgBouncer uses the route to the new primary, or a later route. ' +
+        'In phase `abort`, they continue without waiting for a new route.',
     ),
     release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
     next: revision(
-      'Lets clients resume early, as soon as PgBouncer uses a route with at least this etcd revision. ' +
-        'Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
+      'Lets clients continue before the `release` phase, as soon as PgBouncer uses a route with this etcd revision ' +
+        'or a later one. Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
     ).optional(),
     duration_ms: z.union([z.literal('never'), duration('')]).meta({
       description:

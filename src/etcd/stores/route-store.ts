@@ -44,8 +44,8 @@ export class EtcdRouteStore implements RouteStore {
     const then = [{ put: this.key, value: address }];
     const { succeeded, revision } = await this.#etcd.repeatableTxn({ compare, then }, signal);
     if (succeeded) return { kind: 'published', revision };
-    // The compare-and-swap failed. The call still succeeds if the key has changed and now holds our address. Either an
-    // earlier attempt worked and its response was lost, or another node published the same address.
+    // The compare-and-swap failed. If the key has changed to our address anyway, report success. In that case, either
+    // an earlier attempt worked and its response was lost, or another node published the same address.
     const now = await this.read(signal);
     const ours = now.kind === 'route' && now.route.address === address && now.route.revision !== expected;
     return ours ? { kind: 'published', revision: now.route.revision } : { kind: 'changed' };

@@ -61,7 +61,7 @@ export const topology = new JsonRecord(
 );
 
 export interface TopologyStoreOptions extends ReadOptions {
-  /** The key that holds the primary's address: the option etcd-postgres-master-key, without the namespace prefix. */
+  /** The key for the primary's address, as set by the option etcd-postgres-master-key. It has no namespace prefix. */
   readonly routeKey: string;
 }
 
@@ -120,8 +120,8 @@ export class EtcdTopologyStore implements TopologyStore {
     for (let known = this.#known; ; known = undefined) {
       const before = known ?? (await this.#load(signal));
       const why = refusalToPublish(next, before.topology);
-      // Reread the key before refusing. The cache may be stale: an administrator may have deleted the key to allow this
-      // write.
+      // Reread the key before refusing. The cached topology may be stale. For example, an administrator may have
+      // deleted the key because the old topology blocked this write.
       if (why !== undefined && known !== undefined) continue;
       if (why !== undefined) return { kind: 'refused', why };
       const txn = this.#txn(value, before.revision, route);
@@ -147,8 +147,8 @@ export class EtcdTopologyStore implements TopologyStore {
   }
 
   /**
-   * Called when the compare-and-swap in publish() fails. An earlier attempt at the same write may have succeeded, and
-   * only its response was lost. This method checks for that case.
+   * Called when the compare-and-swap in publish() fails. Checks whether an earlier attempt at the same write has
+   * already succeeded. This can happen if etcd's response to that attempt was lost.
    * @returns undefined if the write should be tried again
    */
   async #afterConflict(

@@ -196,9 +196,10 @@ async function checkDown(
 }
 
 /**
- * The new record's `highest` timeline and its `counter` (version number) exceed the highest known values by these
- * margins. A member that is down may have seen higher values than this node knows. That member would ignore a record
- * with lower values. The timeline margin also keeps a timeline ID from being used twice.
+ * A record has a version number (`counter`), and stores the highest timeline ID reserved so far (`highest`). A member
+ * ignores a record if it has already seen a higher value in either field. A member that is down may have seen higher
+ * values than this node has. So the new record adds these safety margins to the values that this node knows. The
+ * timeline margin also keeps a timeline ID from being used twice.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

@@ -64,7 +64,7 @@ export class ActivePauses {
     return this.#all.some(({ isStrict }) => isStrict);
   }
 
-  /** The time at which the last pause ends. Undefined if there is no pause. */
+  /** The time at which all pauses will have ended. Undefined if there is no pause. */
   get endsAt(): Milliseconds | undefined {
     return this.size === 0 ? undefined : Math.max(...this.#all.map(({ endsAt }) => endsAt));
   }
@@ -75,7 +75,8 @@ export class ActivePauses {
 
   /**
    * Clears the `complete` flag of every pause. While this flag is set, a periodic check resends PAUSE in case PgBouncer
-   * has restarted. Call this before a RESUME, so that the check stops resending PAUSE even if the RESUME fails.
+   * has restarted. Call `markIncomplete()` before a RESUME. Then the check stops resending PAUSE, even if the RESUME
+   * fails.
    */
   markIncomplete(): void {
     for (const pause of this.#all) pause.complete = false;

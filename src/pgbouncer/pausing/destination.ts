@@ -14,7 +14,7 @@ export function leadingTo(
   primary: Address | undefined,
   databases: readonly BouncerDatabase[],
 ): ReadonlySet<string> {
-  // A database without a host uses a unix socket.
+  // `host` is undefined if PgBouncer reaches the database through a unix socket.
   const leads = ({ host }: BouncerDatabase): boolean => host !== undefined && host === primary;
   return new Set(databases.filter(leads).map(({ name }) => name));
 }
@@ -23,8 +23,8 @@ export interface Destination {
   readonly bouncers: readonly Bouncer[];
   readonly target: Address;
   /**
-   * The pause that was requested through the failover API, if there is one. Its `ledBefore` lists the databases that
-   * pointed to the old primary.
+   * The current pause of the clients. Undefined if no pause was requested through the failover API. `pause.ledBefore`
+   * lists the databases that pointed to the old primary.
    */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
@@ -66,8 +66,10 @@ async function findObstacle(
 
 /**
  * Returns undefined if PgBouncer has loaded a configuration that points to the new primary. Otherwise, returns a
- * description of the problem. It is enough that one database now points to the new primary instead of the old one,
- * because RELOAD applies the whole file at once. The other databases may have a hard-coded host, which never changes.
+ * description of the problem.
+ *
+ * RELOAD applies the whole file at once. So if one database has switched from the old primary to the new one, the new
+ * configuration is loaded. Do not wait for all databases: some may have a hard-coded host, which never changes.
  */
 function findMismatch(
   databases: readonly BouncerDatabase[],

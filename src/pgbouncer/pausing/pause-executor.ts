@@ -107,8 +107,8 @@ export class PauseExecutor {
   }
 
   /**
-   * Pauses each PgBouncer separately, without waiting for open transactions. If one PgBouncer is down, the others are
-   * still paused. `checkAll` retries the failed PgBouncers, and logs their errors.
+   * Pauses each PgBouncer separately, without waiting for open transactions. A PgBouncer that is down does not stop
+   * this method from pausing the others. `checkAll` retries the failed PgBouncers, and logs their errors.
    * @throws the first error if no PgBouncer can be paused
    */
   async #holdAny(
@@ -137,10 +137,11 @@ export class PauseExecutor {
 
   /**
    * Resumes every PgBouncer. Sends RESUME first, because clients are waiting. Then shortens server_login_retry, so that
-   * PgBouncer quickly retries a failed login to the new primary. This order is safe: even if a login fails between the
-   * two steps, PgBouncer retries it after the shortened delay.
+   * PgBouncer quickly retries a failed login to the new primary. This order is safe, because the shorter delay also
+   * applies to a login that has already failed.
    *
-   * @param maySkip if true, it is enough that one PgBouncer is resumed. `resumeRemaining` retries the others.
+   * @param maySkip if true, this method throws only if RESUME fails on every PgBouncer. `resumeRemaining` retries the
+   * failed PgBouncers.
    */
   async resumeAll(maySkip: boolean, signal: AbortSignal): Promise<void> {
     const { bouncers } = this.#options;
@@ -224,9 +225,9 @@ export class PauseExecutor {
   }
 
   /**
-   * A restart of PgBouncer ends its pause, so this method sends PAUSE again where needed. For a pause of single
-   * databases, SHOW DATABASES shows whether they are still paused. It does not show a global PAUSE (a pause of all
-   * databases). So this method resends a global PAUSE on every call.
+   * A restart of PgBouncer ends its pause, so this method sends PAUSE again. There are two kinds of pause:
+   * - `PAUSE <db>` pauses one database. This method resends it only if SHOW DATABASES shows that a pause has ended.
+   * - A global PAUSE pauses all databases. SHOW DATABASES does not show it, so this method resends it on every call.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
@@ -240,8 +241,8 @@ export class PauseExecutor {
     if (isStrict) await bouncer.pause(this.#scope, signal);
     else await this.#hold(bouncer, signal);
     if (running === undefined) return;
-    // PgBouncer rejects `PAUSE <db>` during a global PAUSE. So if the databases are still not shown as paused, another
-    // program must have sent a global PAUSE.
+    // The databases should now be shown as paused. If they are not, PgBouncer has rejected our `PAUSE <db>`. This
+    // happens when another program has sent a global PAUSE.
     const isPausedByOthers = (await this.#unpausedDatabases(bouncer, signal))?.length !== 0;
     const text = isPausedByOthers
       ? 'another program has paused all databases of this PgBouncer: clients wait until that program sends RESUME'

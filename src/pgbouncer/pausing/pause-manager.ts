@@ -32,9 +32,8 @@ export interface PauseManagerOptions {
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
   /**
-   * At startup, pgcm sends RESUME, because an earlier pgcm process may have left PgBouncer paused. pgcm calls this
-   * function first. If it returns false, pgcm skips the RESUME, because another program may have paused PgBouncer on
-   * purpose.
+   * Decides whether pgcm sends RESUME at startup; by default yes. The RESUME ends any pause that an earlier pgcm
+   * process left behind. Return false if another program may have paused PgBouncer on purpose.
    */
   readonly mayLift?: (signal: AbortSignal) => Promise<boolean>;
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
@@ -65,12 +64,12 @@ const API = 'api';
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
  * The delay before the first check of a pause. The delay is short, so that pgcm counts the waiting clients even in a
- * short pause. But the check must not start at once: other proxies on this host may still be pausing their PgBouncers,
- * and the check could slow them down.
+ * short pause. Without any delay, the check could slow down other proxies on this host that are still pausing their
+ * PgBouncers.
  */
 const FIRST_CHECK_DELAY: Milliseconds = 150;
 
-/** This error is created in advance. It is needed while clients are waiting, and constructing an Error is slow. */
+/** Constructing an Error is slow. So this error is created in advance, and not while clients are waiting. */
 const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers was interrupted');
 
 /**
@@ -148,11 +147,11 @@ export class PauseManager implements Service {
    * Pauses the clients for the given `reason`. If there already is a pause for the same reason, the new limits replace
    * the old ones.
    *
-   * If `limits.timeout` is 'none', the call succeeds even if only one PgBouncer could be paused. pgcm pauses the others
-   * as soon as it can reach them.
+   * If `limits.timeout` is 'none', the call does not wait for open transactions, and succeeds if at least one PgBouncer
+   * is paused. pgcm pauses the other PgBouncers as soon as it can reach them.
    *
-   * @param primary the address of the current primary. pgcm records which databases point to this address. `resume`
-   *   later checks that they point to the new primary.
+   * @param primary the address of the current primary. pgcm records which databases point to this address. Later,
+   *   `resume` checks that these databases have switched to the new primary.
    * @throws PgcmError `timed-out` if a transaction stayed open, or if a PgBouncer hangs. In that case the clients
    *   continue, unless there is another reason to pause them.
    */
@@ -206,8 +205,8 @@ export class PauseManager implements Service {
 
   /**
    * Ends a pause that was requested through the failover API. If `target` (the address of the new primary) is given,
-   * first waits until the PgBouncers point to it. Sends RESUME even if no pause is known, because another program may
-   * have paused PgBouncer.
+   * first waits until the PgBouncers point to it. Sends RESUME even if this process has not paused the clients, because
+   * another program may have paused PgBouncer.
    * @throws PgcmError `refused` if the PgBouncers do not point to the target within `timeout`
    */
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
@@ -247,8 +246,8 @@ export class PauseManager implements Service {
 
   /**
    * Ends all pauses.
-   * @throws if a RESUME fails. If no pause is strict (see `ActivePause.isStrict`), throws only if RESUME fails on every
-   *   PgBouncer.
+   * @throws if RESUME fails on every PgBouncer. During a strict pause (see `ActivePause.isStrict`), this method throws
+   *   even if only one RESUME fails.
    */
   async #resumeAll(signal: AbortSignal): Promise<void> {
     const { hasStrict } = this.#active;

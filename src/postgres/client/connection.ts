@@ -77,8 +77,8 @@ export class Connection {
   }
 
   /**
-   * Runs `work` with a time limit. After an error, this method closes the connection. Otherwise, the next query could
-   * receive the late answer to the failed query.
+   * Runs `work` with a time limit. After an error, this method closes the connection. If the connection stayed open,
+   * the next query could receive the late answer to the failed query.
    */
   async withTimeout<T>(
     signal: AbortSignal,

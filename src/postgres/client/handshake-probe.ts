@@ -9,8 +9,8 @@ import { findingOf, findingOfError } from './probe-finding.js';
 export interface HandshakeProbeOptions {
   readonly port: number;
   /**
-   * The role and database for the login attempt. They need not exist. But if either is missing, PostgreSQL may write a
-   * line to its log for each probe.
+   * The role and database for the login attempt. The probe works even if they do not exist in PostgreSQL, but
+   * PostgreSQL may then write a line to its log for each probe.
    */
   readonly user: string;
   readonly database: string;
@@ -24,8 +24,8 @@ const PROTOCOL_3 = 3 << 16;
 
 /**
  * Checks whether PostgreSQL is up. Like pg_isready, the probe begins a login, and disconnects after the first answer.
- * If the server asks for a password, it accepts clients. See "Message Flow" and "Message Formats" in PostgreSQL's
- * manual.
+ * A request for a password is enough to show that the server accepts clients. See "Message Flow" and "Message Formats"
+ * in PostgreSQL's manual.
  */
 export class HandshakeProbe implements PrimaryProbe {
   readonly #options: HandshakeProbeOptions;

@@ -98,7 +98,7 @@ const BLOCKERS = `
   ORDER BY xact_start, pid`;
 
 /**
- * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. Since that query, the pid
+ * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. In the meantime, the pid
  * may have been reused for another client, or the client may have begun another transaction.
  */
 const TERMINATE_BACKEND = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND xact_start = $2::timestamptz`;

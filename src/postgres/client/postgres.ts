@@ -28,11 +28,12 @@ const EXTRA_TIME: Milliseconds = 3_000;
 
 /**
  * This query returns the replay lag of a standby, in bytes. To compute the lag, it needs the end of the WAL on the
- * upstream server. Normally, this is latest_end_lsn, which the walsender reports. (PostgreSQL's manual describes this
- * column differently.)
+ * upstream server. The walsender reports this position in its messages. The column latest_end_lsn shows the position,
+ * although PostgreSQL's manual describes this column differently.
  *
- * Until the walsender's first message arrives, latest_end_lsn is null or outdated. The query detects this state because
- * last_msg_send_time and last_msg_receipt_time are equal: both are the start time of the walreceiver.
+ * Until the walsender's first message arrives, latest_end_lsn is null or outdated. During that time, last_msg_send_time
+ * and last_msg_receipt_time both show the start time of the walreceiver. So if these two columns are equal, the query
+ * assumes that no message has arrived yet.
  *
  * If the standby already has all WAL, the first message comes only after half of wal_sender_timeout. pgcm does not wait
  * that long. If the walreceiver has been idle for a second (wait event WalReceiverMain), pgcm assumes that the standby

@@ -12,8 +12,8 @@ const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 const READ_ONLY = '25006';
 
 /**
- * Classifies an error from PostgreSQL. An error whose SQLSTATE is not listed above (for example, a wrong password)
- * shows that the server is accepting connections.
+ * Classifies an error from PostgreSQL. The SQLSTATEs above have their own results. Any other error, such as a wrong
+ * password, counts as `accepts`: the server is up and handles connections.
  */
 export function findingOfError(sqlState: string, message: string): ProbeFinding {
   if (ACCEPTS_NOBODY.has(sqlState)) return { kind: 'rejects', why: message };
@@ -27,7 +27,7 @@ export function findingOf(error: unknown): ProbeFinding {
   if (error instanceof DatabaseError) return findingOfError(error.code ?? '', error.message);
   const why = describeError(error);
   // The code `refused` means that pgcm itself abandoned the login: TLS failed, or the password would have been sent
-  // unencrypted. The server did answer, so pgcm assumes that it accepts clients.
+  // unencrypted. But the server did answer, so it probably accepts clients.
   if (hasCode(error, 'refused')) return { kind: 'accepts', trouble: why };
   return { kind: hasCode(error, 'timed-out') || isSilence(error) ? 'silent' : 'gone', why };
 }

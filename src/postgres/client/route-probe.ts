@@ -25,8 +25,8 @@ const TIMEOUT: Milliseconds = 1_000;
  *   connection.
  * - The server has just closed the connection that `find` had kept open. PgBouncer has probably lost its connections
  *   too, so clients are already affected.
- * - The previous probe got no answer. The proxy closes PgBouncer's connections to a lost primary only after two
- *   unanswered probes. Until then, the clients' queries on these connections hang.
+ * - The previous probe got no answer. If the primary is lost, the clients' queries hang until the proxy closes
+ *   PgBouncer's connections. The proxy does that only after a second unanswered probe, so this probe must end soon.
  */
 const URGENT_SHARE = 0.3;
 

@@ -7,8 +7,8 @@ import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
- * is busy. pgcm adds wal_writer_delay to this time, because the primary can take that long to flush and send the
- * record.
+ * is busy. The primary can need up to wal_writer_delay to flush and send the record. So pgcm waits for
+ * ANSWERS_WITHIN plus wal_writer_delay.
  */
 const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
@@ -18,8 +18,8 @@ const CHECK_INTERVAL: Milliseconds = 50;
  * stale (unresponsive) after this time, or after 75% of wal_sender_timeout if that is longer.
  *
  * A healthy receiver replies sooner. By default, it reports every 10 s. It also answers the ping that the server sends
- * after half of wal_sender_timeout. The limit is higher than these times to allow for clock skew: `reply_time` comes
- * from the receiver's clock.
+ * after half of wal_sender_timeout. pgcm allows extra time because of clock skew: it measures the silence by comparing
+ * the server's clock with `reply_time`, which comes from the receiver's clock.
  */
 const MIN_SILENCE_LIMIT: Milliseconds = 20_000;
 /**

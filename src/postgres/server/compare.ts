@@ -117,8 +117,8 @@ function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name:
 /**
  * Two separate promotions can create two different timelines with the same number. This function checks whether that
  * has happened to this member and the primary. The two timelines usually begin at different positions, so the function
- * compares the history files of both members. The local history file still describes the local timeline, because
- * PostgreSQL never overwrites it with the primary's file.
+ * compares the history files of both members. A standby fetches history files from its primary, but never overwrites
+ * one that it already has. So the local file still describes the local timeline.
  * @returns a description of the difference, or undefined if none was found
  */
 async function whyHistoriesDiffer(
@@ -130,8 +130,8 @@ async function whyHistoriesDiffer(
 ): Promise<string | undefined> {
   const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
     (error: unknown) => {
-      // `invalid-answer` means that the history file has no entries. pgcm creates an empty history file only to reserve
-      // a timeline number.
+      // `invalid-answer` means that the history file has no valid entries, so there is nothing to compare. This can be
+      // a placeholder file that pgcm wrote to reserve a timeline number (see histories.ts).
       if (hasCode(error, 'invalid-answer')) return undefined;
       throw error;
     },
@@ -209,7 +209,7 @@ async function readOwnWal(
 ): Promise<Buffer | undefined> {
   const folder = join(dataDirectory, 'pg_wal');
   const number = name.slice(8);
-  // Ignore the files of later timelines, because they can come from a promotion that pgcm abandoned.
+  // Ignore files whose timeline is higher than `timeline`. They may be left over from a promotion that pgcm abandoned.
   const found = (await readdir(folder))
     .filter((entry) => /^[0-9A-F]{24}$/.test(entry) && entry.endsWith(number))
     .filter((entry) => Number.parseInt(entry.slice(0, 8), 16) <= timeline)
@@ -230,9 +230,9 @@ async function readOwnWal(
 const RECORD_HEADER = 24n;
 
 /**
- * Computes from the control file where the data of a stopped PostgreSQL ends. When a primary is shut down, it writes a
- * checkpoint as its last WAL record. So the result is the position after that record's header, or the minimum recovery
- * point if that is later (on a standby).
+ * Computes from the control file where the data of a stopped PostgreSQL ends. The result is the later of two positions:
+ * - The end of the header of the latest checkpoint record. On a primary that was shut down, no other record follows.
+ * - The minimum recovery point. It shows how far a standby has applied WAL to its data files.
  */
 export function endOf({ recovered, checkpoint, state, ...control }: DataControlFile): DataEnd {
   const { systemIdentifier, segmentSize } = control;

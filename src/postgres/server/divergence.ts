@@ -16,7 +16,7 @@ export interface Evidence {
 /** The ID of the first timeline, which has no history file. */
 const FIRST_TIMELINE = 1;
 
-/** Why an old primary must not simply follow the new primary, and how to repair the old primary. */
+/** Describes why an old primary cannot safely become a standby, and how to repair its data. */
 export interface UnsafeRejoin {
   readonly why: string;
   /**
@@ -45,7 +45,7 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
     );
   }
   if (control.state !== 'shut down') {
-    const why = `the old primary was not shut down cleanly as a primary. Its control file says "${control.state}", so it may have WAL that no other server has`;
+    const why = `the old primary was not shut down cleanly, or it last ran as a standby. Its control file says "${control.state}", so it may have WAL that no other server has`;
     return { why, remedy: 'rewind', isTemporary: !control.state.startsWith('shut down') };
   }
   const left = primary.history.findIndex(({ timeline }) => timeline === control.timeline);
@@ -65,8 +65,8 @@ export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): U
 }
 
 /**
- * Compares the history of `timeline` on the old and the new primary, because two different timelines can have the same
- * ID. Returns the problem, or undefined if the histories match.
+ * Two different timelines can have the same ID. So this function checks that `timeline` has the same history on the old
+ * and the new primary. Returns the problem, or undefined if the histories match.
  */
 function differentPast(
   timeline: number,

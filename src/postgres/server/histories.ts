@@ -20,8 +20,9 @@ const WAL_PAGE_SIZE = 8_192n;
 
 /**
  * Forces the next promotion to use the given timeline number. A promotion takes the first timeline number that has no
- * history file. So this function creates a placeholder file for each lower number that has no history file. Standbys
- * need these files, too: they ask the primary for the history file of every timeline after their own timeline.
+ * history file. So this function creates a placeholder file for each lower number that has no history file. The
+ * placeholders are also needed for replication: a standby asks the primary for the history file of every timeline that
+ * is newer than the standby's own.
  * @throws PgcmError `conflict` if the given timeline, or a later one, already has a history file
  */
 export async function reserveTimelines(dataDirectory: string, next: number): Promise<void> {
@@ -40,8 +41,8 @@ export async function reserveTimelines(dataDirectory: string, next: number): Pro
 
 /**
  * Removes history files that would send recovery to the wrong timeline. Failed or abandoned promotions leave such files
- * behind. PostgreSQL follows the newest history file, and refuses to start if the data directory has diverged from that
- * history. If PostgreSQL needs a removed file later, it gets this file from its primary.
+ * behind. PostgreSQL recovers to the timeline of the newest history file. It refuses to start if its data have diverged
+ * from that timeline. If PostgreSQL needs a removed file later, it gets this file from its primary.
  * @returns the removed timelines
  */
 export async function removeUnfitHistories(
@@ -98,8 +99,8 @@ async function readHistory(
 
 /**
  * Whether this member has the first WAL page of a timeline. A standby that was connected to a new primary only for a
- * moment can have the history file of the new timeline, but no WAL of this timeline. PostgreSQL would then replay the
- * old timeline to its end, past the point where the new timeline forked off.
+ * moment can have the history file of the new timeline, but no WAL of this timeline. Without that WAL, recovery cannot
+ * switch to the new timeline at the fork point. It would continue on the old timeline, and diverge from the primary.
  */
 async function hasPage(folder: string, timeline: number, at: bigint, segmentSize: bigint): Promise<boolean> {
   const page = at - (at % WAL_PAGE_SIZE);

@@ -29,7 +29,7 @@ export async function outerFoldersOf(data: string): Promise<OuterFolders> {
 
 /**
  * Chooses and clears the subfolder that will receive the new copy of a tablespace or of pg_wal.
- * @param location for a tablespace, its folder on the primary; for pg_wal, the outer folder that the old data uses
+ * @param location the path of the tablespace on the primary, or the target of this host's pg_wal symlink
  * @param old the outer folders of the data that is being replaced. They are left untouched.
  * @throws PgcmError `refused` if the outer folder does not exist on this host
  */

@@ -7,7 +7,7 @@ import { quoteSetting } from './settings.js';
 /**
  * Copies this member's configuration files to pgcm's state directory, before pg_rewind or pg_basebackup replaces them
  * with the primary's. Without this copy, the member would lose its own settings, such as its port and memory limits. If
- * postgresql.conf is outside of the data directory, there is nothing to save.
+ * postgresql.conf is outside of the data directory, these tools do not replace it, so this function does nothing.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
   if (options.configFile !== '') return;
@@ -44,8 +44,8 @@ function savedIn({ stateDirectory }: ServerOptions): string {
 }
 
 /**
- * The names and the contents of postgresql.conf, pg_hba.conf and so on. postgresql.auto.conf is not among them, because
- * pgcm writes this file itself.
+ * Returns the name and content of each .conf file in `folder`. Skips postgresql.auto.conf, because pgcm writes this
+ * file itself.
  */
 async function configurationIn(folder: string): Promise<ReadonlyMap<string, string>> {
   const names = await readdir(folder).catch(() => []);

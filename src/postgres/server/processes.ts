@@ -77,7 +77,7 @@ export async function killProcesses(
     if (monotonic() > end) {
       throw new PgcmError(
         'timed-out',
-        `the processes ${pids} still use ${dataDirectory} after SIGKILL. Probably a disk hangs: check the disks of this host`,
+        `the processes ${pids} still use ${dataDirectory} after SIGKILL. They are probably stuck in disk I/O: check the disks of this host`,
       );
     }
     if ((await sleep(2, signal)) === 'aborted') throw abortError(signal, `killing the processes ${pids}`);

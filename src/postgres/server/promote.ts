@@ -14,8 +14,8 @@ import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js'
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
 /**
- * The delay before pgcm first checks whether the promotion is complete. An earlier check would only slow the promotion
- * down, because no promotion finishes that fast.
+ * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this, so an
+ * earlier check would only slow the promotion down.
  */
 const FIRST_POLL_DELAY: Milliseconds = 20;
 const POLL_INTERVAL: Milliseconds = 4;
@@ -82,13 +82,14 @@ const BARRIER_LIMIT: Milliseconds = 10_000;
 const BARRIER_POLL_INTERVAL: Milliseconds = 50;
 
 /**
- * Does the part of a promotion that is not urgent: re-enables restore_command, which `promote` has disabled, and starts
- * the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
+ * Does the two steps of a promotion that are not urgent:
+ * - Re-enables restore_command, which `promote` has disabled.
+ * - Starts the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
- * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. If a checkpoint is
- * running at that time, commits stay blocked until the checkpoint ends. So this function first waits for the barrier to
- * be removed.
+ * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. But commits stay
+ * blocked until the checkpointer has read the new setting, and a running CHECKPOINT would delay that. So this function
+ * starts the checkpoint only after it has waited for the barrier to be removed.
  */
 export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   if ((await sleep(CHECKPOINT_DELAY, signal)) === 'aborted') return;

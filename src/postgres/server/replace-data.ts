@@ -57,7 +57,7 @@ export async function replaceData(
     throw error;
   }
   // Between the next two renames, there is no data directory. So write a marker file first. If pgcm crashes between the
-  // renames, the marker shows that a replacement was interrupted and the data is not lost.
+  // renames, the marker explains why the directory is missing: a replacement was interrupted.
   await markUnfinished(options, what);
   if (await exists(data)) await rename(data, old);
   await rename(next, data);
@@ -129,7 +129,7 @@ export async function endOrphans(
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
 }
 
-/** Whether the data directory can be renamed. This is impossible for a mount point. */
+/** Whether the data directory can be renamed. A mount point cannot be renamed. */
 async function canBuildBeside(data: string): Promise<boolean> {
   const isWritable = await access(dirname(data), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
   // In each line of mountinfo, the fifth field is the mount point. The kernel escapes a space as \040.

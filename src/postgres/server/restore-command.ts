@@ -5,9 +5,9 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
  * Replaces restore_command with the shell command `false`, to speed up a promotion. During a promotion, PostgreSQL runs
  * restore_command several times, to look for later timelines. With some backup tools, each call takes one second.
  *
- * pgcm writes the replacement to postgresql.auto.conf. If the real command was set in that file too, pgcm keeps it as a
- * shell comment after `false`. This way, `resumeRestoreCommand` can put the real command back, even if pgcm was killed
- * during the promotion.
+ * pgcm writes the replacement to postgresql.auto.conf. If the real command is in that file, this overwrites it. So pgcm
+ * saves the real command in a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can put the
+ * real command back, even if pgcm was killed during the promotion.
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<void> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.

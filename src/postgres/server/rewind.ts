@@ -20,8 +20,8 @@ import { makeStandby } from './settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
 
 /**
- * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If the wait times out, pgcm
- * retries the rewind later.
+ * How long to wait for a checkpoint on the primary. On a busy primary, the checkpoint can take longer than this limit,
+ * even minutes. pgcm then retries the rewind later.
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
@@ -54,9 +54,9 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
 }
 
 /**
- * Waits until the new primary has completed a checkpoint after its promotion. Until then, its control file contains the
- * old timeline. pg_rewind compares the timelines in both servers' control files, so it would wrongly find nothing to
- * rewind.
+ * Waits until the new primary has completed a checkpoint after its promotion. pg_rewind reads the timeline of each
+ * server from its control file. Before that checkpoint, the primary's control file still shows the old timeline.
+ * pg_rewind would see the same timeline on both servers, and wrongly find nothing to rewind.
  */
 async function untilCheckpoint(
   options: ServerOptions,

@@ -42,8 +42,9 @@ export class PostgresServer implements Server {
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
   /**
-   * pgcm can cap the WAL timeouts only when PostgreSQL accepts connections. After a slow start, `keepSlots` caps them,
-   * because it is called regularly.
+   * True from the start of PostgreSQL until pgcm has capped wal_sender_timeout and wal_receiver_timeout. Capping needs
+   * a connection. If PostgreSQL is slow to accept connections, `start()` leaves this job to `keepSlots()`, which runs
+   * regularly.
    */
   #mustCapTimeouts = false;
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */

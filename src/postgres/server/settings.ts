@@ -33,9 +33,9 @@ const ENFORCED_SETTINGS: Settings = {
 };
 
 /**
- * Prepares a data directory so that PostgreSQL starts as a standby. If this standby is promoted, it acknowledges no
- * commit until pgcm changes synchronous_standby_names. Call this only while PostgreSQL is stopped. Unrelated settings
- * in postgresql.auto.conf are preserved.
+ * Prepares a data directory so that PostgreSQL starts as a standby. Also sets synchronous_standby_names to a value that
+ * blocks all commits. So after a promotion, commits wait until pgcm changes that value. Call this only while PostgreSQL
+ * is stopped. Unrelated settings in postgresql.auto.conf are preserved.
  * @param data the data directory, or a copy that will replace it
  */
 export async function makeStandby(
@@ -55,8 +55,8 @@ export async function makeStandby(
 }
 
 /**
- * Changes postgresql.auto.conf, which overrides the other configuration files. PostgreSQL must be stopped, or must not
- * accept connections yet.
+ * Changes postgresql.auto.conf, which overrides the other configuration files. Call this only while PostgreSQL is
+ * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time.
  */
 export async function writeSettings(data: string, settings: Settings): Promise<void> {
   const file = join(data, 'postgresql.auto.conf');

@@ -173,8 +173,8 @@ async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boo
 }
 
 /**
- * The highest value that pgcm allows for wal_sender_timeout and wal_receiver_timeout, in milliseconds. pgcm does not
- * allow 0 either, because 0 switches these timeouts off.
+ * The highest value that pgcm allows for wal_sender_timeout and wal_receiver_timeout, in milliseconds. The value 0
+ * means "no timeout", so it also counts as too high.
  */
 const MAX_WAL_TIMEOUT = 5_000;
 

@@ -58,8 +58,8 @@ export async function isRemembered(options: Place, postmaster: DataProcess): Pro
 }
 
 /**
- * Remembers, outside of the data directory, that this member has data. If the data disk ever fails to mount, pgcm then
- * knows that this is not a new, empty member.
+ * Remembers, outside of the data directory, that this member has data. If the data disk ever fails to mount, the data
+ * directory looks empty. Without this state file, pgcm would then mistake the member for a new one.
  */
 export async function rememberData(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'data', systemIdentifier);

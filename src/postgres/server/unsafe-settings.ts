@@ -20,9 +20,8 @@ const QUERY = `
 
 /**
  * Lists the problems that an administrator should fix on the running primary. If synchronous_commit is weaker than
- * `on`, acknowledged commits can be lost. Some old minor releases can lose commits, too. Without
- * max_slot_wal_keep_size, the replication slots for a stopped member keep WAL until the disks of the other members are
- * full.
+ * `on`, acknowledged commits can be lost. Some old minor releases can lose commits, too. While a member is stopped, the
+ * other members keep WAL for it in replication slots. Without max_slot_wal_keep_size, this WAL can fill their disks.
  */
 export async function unsafeSettings(
   { local }: Pick<ServerOptions, 'local'>,

@@ -55,10 +55,12 @@ const RELEASE_TIMEOUT: Milliseconds = 1_000;
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. Every change first writes the record, and then sets the final value of
- * synchronous_standby_names. A retry repeats both steps. In this file, the "barrier" is a value of
- * synchronous_standby_names that makes all commits wait (see synchronous-names.ts). A "test row" is a small transaction
- * that shows whether commits really wait. Despite its name, it changes no table.
+ * acknowledged commit. pgcm always writes the record before it sets the new list of standbys in
+ * synchronous_standby_names. A retry repeats both steps.
+ *
+ * During a change, pgcm may set a "barrier": a temporary value of synchronous_standby_names that makes all commits wait
+ * (see synchronous-names.ts). To check that commits really wait, pgcm commits a small transaction, called a "test row".
+ * This transaction writes only a message to the WAL, and changes no table.
  *
  * The session must hold the advisory lock that protects synchronous_standby_names (see locked-session.ts).
  */
@@ -109,7 +111,7 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be set. The caller immediately runs `turn()` again, and that run resets
+      // The barrier may still be set. The caller immediately calls `turn()` again, which resets
       // synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
@@ -148,9 +150,9 @@ export class EntitlementUpdater {
   async #read(signal: AbortSignal): Promise<ReadRecord> {
     const { seen, store, self } = this.#options;
     // Each node stores the newest version of the record that it has seen, to detect a restored etcd backup. Read this
-    // local version first, and the record in etcd second. In the opposite order, the local version could be updated
-    // between the two reads, and be newer than the record just read. pgcm would then wrongly conclude that etcd was
-    // restored from a backup.
+    // local version first, and the record in etcd second. If pgcm read etcd first, a new version could arrive between
+    // the two reads. The local version would be newer than the one from etcd. pgcm would then wrongly conclude that
+    // etcd was restored from a backup.
     const highest = await seen(signal);
     const reading = await store.read(signal);
     const { identity } = this.#session;
@@ -197,8 +199,9 @@ export class EntitlementUpdater {
     if (names === wanted) return;
     if (standbys.size > 0) {
       // Set the barrier first, and then the new list of names. Each walsender remembers the position of its standby in
-      // the list (sync_priority). Until the walsender reloads, it uses the old position, which may now belong to
-      // another standby. Without the barrier, PostgreSQL could count the replies of the wrong standby.
+      // the list (sync_priority). The walsender uses the old position until it reloads the configuration. In the new
+      // list, that position may belong to another standby. Without the barrier, PostgreSQL could count the replies of
+      // the wrong standby.
       const barrier = barrierAround(standbys);
       if (names !== barrier) await this.#session.setNames(barrier, signal);
       if (walsenders.length > 0) await settle(this.#session, standbys, signal);
@@ -251,9 +254,9 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Sets the barrier, and waits until no walsender uses the old list of names any more. While a walsender still uses
-   * the old list, PostgreSQL could mistake a new standby's reply for the reply of an entitled standby. It would then
-   * acknowledge a commit too early.
+   * Sets the barrier, and waits until no walsender uses the old list of names any more. If some walsenders used the old
+   * list and others the new one, PostgreSQL could count a reply from a standby that is not entitled yet. PostgreSQL
+   * would then acknowledge a commit too early.
    */
   async #makeCommitsWait(signal: AbortSignal): Promise<void> {
     if (isBarrierInUse(await this.#session.look(signal))) return;

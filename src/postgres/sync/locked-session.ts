@@ -22,7 +22,7 @@ import { readReplicationSnapshot } from './replication-snapshot.js';
 
 /**
  * The key of an advisory lock in the `postgres` database. Only the session that holds this lock may change
- * synchronous_standby_names. pgcm's resource agent uses this lock, too.
+ * synchronous_standby_names. This rule also applies to pgcm's resource agent.
  */
 export const NAMES_LOCK = 1_885_823_853;
 
@@ -143,8 +143,8 @@ export class LockedSession implements ReplicationSession {
           `ALTER SYSTEM SET synchronous_standby_names = '${names.replaceAll("'", "''")}'`,
         );
         await connection.query('SELECT pg_reload_conf()');
-        // The postmaster reloads its configuration before this session does. So when this session has the new setting,
-        // new processes also have the new setting.
+        // Wait until this session sees the new value. The postmaster reloads first, so by then it has the value too.
+        // Every backend that starts later inherits the value from the postmaster.
         while ((await readNames(connection)) !== names) {
           if ((await sleep(CHECK_INTERVAL, signal)) === 'aborted' || this.ended) return;
         }

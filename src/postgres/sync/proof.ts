@@ -12,10 +12,12 @@ import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 
 /**
- * How long to wait for commits to start blocking after pgcm has set the barrier. The barrier is a value of
- * synchronous_standby_names that names the standbys but can never be satisfied (see synchronous-names.ts). Commits
- * block once the checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads the new
- * value only afterwards. Until then, PostgreSQL still acknowledges commits, so this long timeout does not hurt clients.
+ * The barrier is a value of synchronous_standby_names that blocks all commits: it requires more standbys than can ever
+ * connect (see synchronous-names.ts). This timeout limits how long pgcm waits for the barrier to take effect.
+ *
+ * Commits block once the checkpointer has read the new value. If the checkpointer is busy with a CHECKPOINT, it reads
+ * the new value only afterwards, so the timeout is long. Clients do not notice this wait, because their commits are not
+ * blocked yet.
  */
 const BARRIER_LIMIT: Milliseconds = 60_000;
 const TEST_COMMIT_INTERVAL: Milliseconds = 25;
@@ -75,13 +77,16 @@ export async function releaseWaitingCommits(
 }
 
 /**
- * Proves that all `standbys` have every acknowledged commit. Call this only while the barrier is set and names all of
- * them.
+ * Proves that all `standbys` have every acknowledged commit. The caller must first set a barrier that lists all these
+ * standbys.
  *
- * The function commits a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block
- * this commit. The function waits until the standbys have flushed the WAL of this transaction. Then it repeats both
- * steps with a second test transaction. If both commits are still blocked at the end, no walsender can release commits
- * any more. So every acknowledged commit is in the WAL that the standbys have flushed.
+ * 1. Commit a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block the commit.
+ * 2. Wait until the standbys have flushed the WAL of this transaction.
+ * 3. Repeat steps 1 and 2 with a second test transaction.
+ * 4. Check that both commits are still blocked, although the standbys have confirmed them.
+ *
+ * Step 4 shows that PostgreSQL has stopped acknowledging commits. So every acknowledged commit is older than the second
+ * test transaction, and the standbys have flushed all WAL up to that transaction.
  *
  * @param isMember whether a walsender really belongs to the member whose name it uses
  * @throws PgcmError with the code `timed-out`, `aborted` or `conflict`, or any error that `session` throws
@@ -139,21 +144,21 @@ async function untilItWaits(
     if (gone !== undefined)
       throw new PgcmError(
         'conflict',
-        `${gone} disconnected before pgcm could add this standby to the members that may be promoted`,
+        `the standby ${gone} disconnected before pgcm could make it eligible for promotion`,
       );
   }
   throw new PgcmError(
     'timed-out',
     row.acknowledged
-      ? `${formatDuration(BARRIER_LIMIT)} after pgcm changed synchronous_standby_names, commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
+      ? `pgcm changed synchronous_standby_names ${formatDuration(BARRIER_LIMIT)} ago, but commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
       : `a test transaction has not ended within ${formatDuration(BLOCKED_LIMIT)}, but PostgreSQL does not report it as waiting for a standby`,
   );
 }
 
 /**
  * Waits until the standbys have flushed everything that this primary has flushed so far. A diverged standby may report
- * a flush position that belongs to an old timeline. So a reported position counts only as far as this primary has sent
- * WAL to that standby (see hasDiverged in domain/replication.ts).
+ * a flush position that belongs to an old timeline. So this function also checks that this primary has really sent the
+ * WAL to each standby (see hasDiverged in domain/replication.ts).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

@@ -19,7 +19,9 @@ export class ReplicationLog {
     this.#log = log;
   }
 
-  /** How long commits were blocked in total while pgcm added standbys to the members that may be promoted. */
+  /**
+   * Commits have to wait while pgcm adds a standby to the list of promotable standbys. This is the total wait so far.
+   */
   get held(): Milliseconds {
     return this.#held;
   }
@@ -55,7 +57,7 @@ export class ReplicationLog {
     this.#log.warn(
       events.walsenderEnded,
       { standby: name, pid, silent_ms: Math.round(silence) },
-      'this standby does not answer: pgcm has terminated its walsender, so that commits can stop waiting for it',
+      'this standby does not answer: pgcm has terminated its walsender, so that commits can stop waiting for this standby',
     );
   }
 

@@ -68,7 +68,7 @@ export class ReplicationManager implements Service {
   /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
   #manages = false;
-  /** The latest promotion that a member has announced in the record, and when this manager first saw it. */
+  /** The new timeline of the member that is being promoted, and when this manager first saw that promotion. */
   #claimed: { readonly timeline: number; readonly since: Milliseconds } | undefined;
 
   constructor(options: ReplicationManagerOptions) {
@@ -112,7 +112,10 @@ export class ReplicationManager implements Service {
     return this.#manages;
   }
 
-  /** The total time for which commits were blocked while pgcm made standbys eligible for promotion. */
+  /**
+   * Before pgcm adds a standby to the record, it briefly blocks commits to prove that the standby has every
+   * acknowledged commit. This is the total time for which commits were blocked.
+   */
   get held(): Milliseconds {
     return this.#log.held;
   }
@@ -161,7 +164,7 @@ export class ReplicationManager implements Service {
       this.#checkConfirmed();
     }
     const own = this.#own();
-    // On a standby, `own` and `role.timeline` may both be undefined. The result must then be false.
+    // Check `own` first. On a standby, both timelines may be undefined, and would then compare as equal.
     return own !== undefined && own.record.timeline === this.#options.role.timeline;
   }
 
@@ -220,8 +223,9 @@ export class ReplicationManager implements Service {
   }
 
   /**
-   * Whether another member is being promoted. That member is about to update the record with a compare-and-swap, which
-   * would fail if this manager changed the record first. The manager waits for `CLAIM_LIFETIME` at most.
+   * Whether this manager must wait because another member is being promoted. That member is about to update the record
+   * with a compare-and-swap, which would fail if this manager changed the record first. The wait ends after
+   * `CLAIM_LIFETIME` at the latest.
    */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {

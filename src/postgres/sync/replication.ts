@@ -81,7 +81,7 @@ class CommittedRow implements TestRow {
     await this.#connection.withTimeout(signal, () => this.#connection.query(BEGIN_TEST_WRITE));
     this.#acknowledged = false;
     // `acknowledged` only means that the COMMIT no longer waits for standbys. So a failed COMMIT also sets it to true.
-    // If the server never answers, the caller closes the connection.
+    // The COMMIT has no timeout. If it never returns, the caller ends the wait with `close()`.
     const onAnswer = (): void => void (this.#acknowledged = true);
     this.#connection.query('COMMIT').then(onAnswer, onAnswer);
   }

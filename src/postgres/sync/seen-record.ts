@@ -8,10 +8,11 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { makeFolder, replaceDurably } from '../server/files.js';
 
 /**
- * Creates a reader for the state file `highest`. The entitlement record in etcd lists the members that may be promoted.
- * The file holds the highest version of that record that this member has seen. If etcd later returns a lower version,
- * pgcm knows that etcd was restored from a backup. The file has one line: the system identifier, the timeline and the
- * record's counter. The reader returns undefined if the file is missing or empty.
+ * Creates a reader for the state file `highest`. The reader returns undefined if the file is missing or empty.
+ *
+ * The entitlement record in etcd lists the members that may be promoted. Each member stores the highest record version
+ * it has seen in the file `highest`. If etcd later returns a lower version, pgcm knows that etcd was restored from a
+ * backup. The file has one line: the system identifier, the timeline and the record's counter.
  * @throws PgcmError with the code `unavailable` (unreadable file) or `invalid-answer` (malformed content)
  */
 export function seenRecord(

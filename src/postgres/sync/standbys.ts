@@ -33,7 +33,8 @@ export class Standbys {
   readonly #refused = new LogOnce();
 
   /**
-   * @param onRefused called if a streaming standby is rejected as a candidate. Repeats of the same reason are skipped.
+   * @param onRefused called if a streaming standby is rejected as a candidate. It is not called again while the
+   * standby keeps being rejected for the same reason.
    */
   constructor(
     self: string,
@@ -69,8 +70,8 @@ export class Standbys {
   }
 
   /**
-   * Whether this walsender really serves the member given in its application_name. A different server could connect
-   * under the same name, and commits must never wait for that server.
+   * Whether the connected standby really is the member that its application_name claims. A different server could
+   * connect under the same name, and commits must never wait for that server.
    */
   isMember({ name, address, slot }: Walsender): boolean {
     const expected = this.#addressOf(name);

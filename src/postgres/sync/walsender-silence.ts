@@ -7,8 +7,9 @@ import type { Milliseconds } from '../../domain/time.js';
  */
 const SILENCE_TIMEOUT: Milliseconds = 2_000;
 /**
- * SILENCE_TIMEOUT applies only after WAL has gone unacknowledged for this long. An idle standby rarely replies, so its
- * last reply can be old. Without this delay, the standby would time out as soon as the primary writes again.
+ * The grace period that a standby gets to acknowledge new WAL. On an idle cluster, a standby rarely replies, so its
+ * last reply can be older than SILENCE_TIMEOUT. Without a grace period, the standby would time out as soon as the
+ * primary writes again.
  */
 const MIN_UNACKNOWLEDGED_TIME: Milliseconds = 1_500;
 

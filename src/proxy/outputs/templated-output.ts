@@ -22,8 +22,8 @@ export class TemplatedOutput implements Output {
   readonly name: string;
   readonly #options: OutputSettings;
   /**
-   * The path of a marker file, which exists while a reload is pending. If pgcm restarts in the meantime, the marker
-   * tells it that it still has to run the reload.
+   * The path of a marker file, which exists while a reload is pending. After a restart, pgcm finds the marker and
+   * runs the missed reload.
    */
   readonly #marker: string;
   #template: TemplateFile | undefined;
@@ -45,7 +45,7 @@ export class TemplatedOutput implements Output {
     const { file, owner, mode, timeout } = this.#options;
     const { template, staleTemplate } = await this.#readTemplate(signal);
     const text = template.render(view);
-    // Forget the old content now: if this attempt fails, the file could contain the old text or the new text.
+    // Mark the file's content as unknown. If this update fails, the file could contain the old text or the new text.
     this.#applied = undefined;
     const attributes = { ...(this.#owner ??= await findOwner(owner, timeout, signal)), mode };
     // Twice the timeout: once for writing the file, and once for the `check` command.
@@ -78,7 +78,7 @@ export class TemplatedOutput implements Output {
     } catch (cause) {
       if (!hasCode(cause, 'unavailable')) throw cause;
       const why = describeError(cause).replaceAll(temporary, file);
-      // Do not attach `cause`: the user would see the same error twice, once with the name of the temporary file.
+      // `why` already describes `cause`. Attaching `cause` would repeat the error, and show the temporary file's name.
       throw new PgcmError(
         'refused',
         `checking the new version of ${file} failed: ${why}; the old file stays in place`,

@@ -52,9 +52,8 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Identifies `pgcm cleanup` as the holder of the failover lock. Normally, `pgcm cleanup` replaces `self.id` with the
-   * id of the dead run that it cleans up after. (A run is one `pgcm failover` process.) `self.id` is used only if no
-   * dead run is known.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. A run is one `pgcm failover` process. If a run has
+   * died, `pgcm cleanup` takes the lock under the id of that run. It uses `self.id` only if it finds no dead run.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -71,7 +70,8 @@ const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
  * The time limit for finding out whether the lock holder is alive. A holder is alive if it still renews its etcd lease.
- * The check can take 30 s if the holder is pgsql-cluster-manager (the predecessor of pgcm), which uses a 60 s lease.
+ * The check waits for a renewal for up to half of the lease's TTL. That is 30 s if the holder is pgsql-cluster-manager,
+ * the predecessor of pgcm.
  */
 const LIVENESS_TIMEOUT: Milliseconds = 45_000;
 
@@ -132,7 +132,7 @@ function runsIn(facts: Facts): readonly string[] {
 /**
  * Removes the failover lock if its holder is dead. The lock may then pass to another dead run that was queued for it.
  * So this function repeats the removal until nobody holds the lock.
- * @returns the ids of the dead runs, except for runs that stored no id in the lock
+ * @returns the ids that the dead runs had stored in the lock. Not every lock contains an id.
  * @throws PgcmError `refused` if a lock holder is alive
  */
 async function removeDeadLocks(

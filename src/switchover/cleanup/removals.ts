@@ -113,9 +113,9 @@ async function waitUntilRunning(
  * Tells the cluster manager to drop a request to move the primary. A killed `pgcm failover` can leave such a request
  * behind. Any reachable node can remove the request.
  * @param mandate contains the id of the switchover that made the request
- * @returns true if clients can be resumed, or false if the primary might still move. If no node answers and pgcm knows
- * of no request, the result is true. So an administrator can resume the clients even while `pgcm supervise` is down on
- * all nodes.
+ * @returns true if clients can be resumed, or false if the primary might still move. The result is also true if no
+ * node answers, unless pgcm knows that the request still exists. This lets an administrator resume the clients even
+ * while `pgcm supervise` is down on all nodes.
  */
 export async function removeMove(
   { options, say }: CleanupContext,
@@ -128,8 +128,8 @@ export async function removeMove(
   const what = `the request of switchover ${switchover} to move the primary`;
   const failures: string[] = [];
   const answers = facts.nodes.filter(({ inspection }) => inspection.kind === 'answer');
-  // Call `unmigrate` (cancel the move) even if the cluster manager does not list this move. An unlisted move may still
-  // be in progress.
+  // Call `unmigrate` (cancel the move) even if the cluster manager does not list this move. The list can be incomplete:
+  // a move may be in progress without appearing there.
   for (const { api } of new Set([...answers, ...(isListed ? facts.nodes : [])])) {
     try {
       await api.unmigrate(mandate, options.moveTimeout, signal);

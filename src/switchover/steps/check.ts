@@ -11,7 +11,7 @@ import { withStepTimeout, type Step } from '../pipeline.js';
 export const check: Step<SwitchoverContext> = withStepTimeout({
   name: 'check',
   refuses: true,
-  describe: () => 'check etcd and all nodes, PgBouncers and proxies, as this dry run did',
+  describe: () => 'repeat the checks of this dry run on etcd and on all nodes, PgBouncers and proxies',
   timeout: ({ options }) => settleTimeout(options),
   async run(context, signal) {
     const { apis, log } = context;

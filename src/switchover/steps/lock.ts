@@ -16,8 +16,8 @@ export const lock: Step<SwitchoverContext> = {
   async run(context, signal) {
     const { log, holder, options } = context;
     log.info(events.etcdLockAcquire, { id: holder.id }, 'waiting for the failover lock in etcd');
-    // Do not use runWithDeadline here: after Ctrl-C, it would return without waiting for acquire(). But acquire() must
-    // remove our entry from the lock's wait queue in etcd before the process exits.
+    // Do not use runWithDeadline here: after Ctrl-C, it would return without waiting for acquire(). The process could
+    // then exit before acquire() has removed our entry from the lock's wait queue in etcd.
     context.held = await acquire(context, signal);
     log.info(events.etcdLockAcquired, { revision: context.held.revision });
     stopWhenLost(context, context.held);

@@ -20,13 +20,13 @@ import { unmigrate } from './unmigrate.js';
 export const migrate: Step<SwitchoverContext> = {
   name: 'migrate',
   describe: ({ options, plan }) =>
-    `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}, ` +
-    `which must start accepting writes within ${formatDuration(options.promoteTimeout)}`,
+    `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}; ` +
+    `the new primary must start accepting writes within ${formatDuration(options.promoteTimeout)}`,
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
-    // If this process was frozen, its failover lock in etcd may have expired unnoticed. Reading `lost` detects such an
-    // expiry, because the getter checks the clock.
+    // If this process was frozen, its failover lock in etcd may have expired unnoticed. `lost` is a getter: each
+    // access checks whether the lock's lease has run out.
     const lost = context.held?.lost;
     if (lost?.aborted === true) throw abortError(lost, 'migrate');
     await move(context);
@@ -90,8 +90,8 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
  * keeps retrying until moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
  *
  * A process that did not answer may still have sent the request to the cluster manager. The retry can then fail with
- * `no-primary`, because the move is already under way. So after an unanswered request, pgcm does not take this error as
- * a refusal. It treats the request as accepted, and waits for the target to become the primary.
+ * `no-primary`, because the move is already under way. So if `no-primary` follows an unanswered request, pgcm assumes
+ * that the move has begun, and waits for the target to become the primary.
  */
 async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<Located> {
   const { log, options } = context;

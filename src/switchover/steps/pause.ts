@@ -19,7 +19,8 @@ import { Watched } from '../watched.js';
 import { release } from './release.js';
 
 /**
- * Extra time on top of pause-timeout. If a node cannot pause its clients, it needs this time to report why.
+ * Extra time on top of pause-timeout. A node gives up pausing its clients after pause-timeout, and then needs a moment
+ * to report the reason.
  */
 const GRACE: Milliseconds = 2_000;
 
@@ -151,7 +152,8 @@ async function pauseAll(context: SwitchoverContext, pausing: Pausing, signal: Ab
     { proxies: pausing.proxies.size, endpoints: pausing.byRpc.map(({ endpoint }) => endpoint) },
     'asking all PgBouncers to pause their clients',
   );
-  // The first failure cancels the other pause calls. Clients must not wait for a pause that cannot succeed.
+  // The first failure cancels the other pause calls. The step has failed anyway, so waiting for them would only keep
+  // clients paused for longer.
   const stop = new AbortController();
   const on = manyListeners(AbortSignal.any([signal, stop.signal]));
   const startedAt = monotonic();
@@ -242,7 +244,8 @@ function requireProxiesPaused({ watched, holder }: SwitchoverContext, pausing: P
   const waiting = new Set(
     listed.filter(({ pause }) => pause.kind === 'paused' && pause.request === holder.id).map(({ id }) => id),
   );
-  // A proxy that is no longer registered in etcd has probably stopped. A proxy resumes its clients when it stops.
+  // If a proxy is no longer registered in etcd, its clients count as running. Such a proxy has probably stopped, and a
+  // proxy resumes its clients when it stops.
   const running = [...pausing.proxies].filter((id) => !waiting.has(id));
   if (running.length === 0) return;
   throw new PgcmError(

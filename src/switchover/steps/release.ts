@@ -22,8 +22,8 @@ export const release: Undo<SwitchoverContext> = {
   name: reportedSteps.release,
   clientsFirst: true,
   describe: ({ plan }) => `let clients continue at ${plan?.target ?? ''}`,
-  // In addition to resume-timeout, pgcm may need time to probe all nodes twice, to cancel the move, and to wait for the
-  // answers of the proxies (1 s).
+  // The PgBouncers get resume-timeout to resume, and the proxies get 1 s to answer. The rest of the time is needed only
+  // after a failed move: pgcm then probes all nodes, cancels the move, and probes them again.
   timeout: ({ options }) => options.resumeTimeout + 2 * PROBE_TIMEOUT + 1_000 + options.moveTimeout,
   async run(context, outer) {
     const signal = manyListeners(outer);
@@ -85,7 +85,7 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
   } catch (cause) {
     throw new PgcmError(
       'in-doubt',
-      `${first} accepts writes, but the cluster manager may still move the primary, so clients wait until pause-expiry`,
+      `${first} accepts writes, but the cluster manager may still move the primary. So clients stay paused until pause-expiry has elapsed`,
       { cause },
     );
   }
@@ -119,10 +119,13 @@ async function writableNode({ facts }: SwitchoverContext, signal: AbortSignal): 
   if (one !== undefined && another === undefined) return one.label;
   const said = answers.map((answer) => answer.said).join('; ');
   throw another === undefined
-    ? new PgcmError('no-primary', `no node accepts writes, so clients wait until pause-expiry: ${said}`)
+    ? new PgcmError(
+        'no-primary',
+        `no node accepts writes, so clients stay paused until pause-expiry has elapsed: ${said}`,
+      )
     : new PgcmError(
         'two-primaries',
-        `more than one node accepts writes, so clients wait until pause-expiry: ${said}`,
+        `more than one node accepts writes, so clients stay paused until pause-expiry has elapsed: ${said}`,
       );
 }
 

@@ -122,6 +122,13 @@ describe('a lease', () => {
     await eventually(() => lost === 300, { limit: 5_000, every: 50 });
   });
 
+  it('names the missing reply as the reason, if it is lost while a keep-alive hangs', async () => {
+    const etcd = new FakeLeases(() => new Promise(() => undefined));
+    const lease = await Lease.grant(etcd, 3, forever);
+    await lostAfter(lease, 0);
+    assert.match(String(lease.lost.reason), /etcd did not confirm the renewal in time: no reply has arrived/);
+  });
+
   it('stays lost if the reply to a keep-alive arrives too late', async () => {
     let answer: (ttl: number) => void = () => undefined;
     const etcd = new FakeLeases(() => new Promise((resolve) => (answer = resolve)));

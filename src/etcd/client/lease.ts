@@ -82,6 +82,7 @@ export class Lease {
     let delay = this.#ttl / 3;
     while ((await sleep(delay, signal)) === 'elapsed') {
       const sentAt = monotonic();
+      this.#lastError ||= 'no reply has arrived';
       try {
         const ttl = await this.#etcd.keepAlive(this.id, signal);
         if (ttl <= 0) {

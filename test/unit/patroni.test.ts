@@ -295,6 +295,18 @@ describe('Patroni', () => {
     assert.deepEqual(fake.changes, []);
   });
 
+  it('uses TLS for a URL that begins with HTTPS in capital letters', async () => {
+    const rest = new Rest({
+      login: { user: 'operator', password: 'secret' },
+      ...{ isEncrypted: true, tls: () => Promise.resolve(undefined), timeout: 10_000 },
+    });
+    const url = `${fake.member('pg01').url.replace('http', 'HTTPS')}/switchover`;
+    // The fake does not speak TLS, so the handshake fails.
+    await assert.rejects(rest.change('POST', url, {}, 10_000, never), (error) =>
+      /EPROTO/.test(describeError(error)),
+    );
+  });
+
   describe('obstacles to a switchover', () => {
     const kinds = async (): Promise<readonly string[]> =>
       (await manager.inspect(never)).obstacles.map(({ kind, weight = 'forbids' }) => `${weight} ${kind}`);

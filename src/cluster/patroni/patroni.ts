@@ -20,7 +20,7 @@ import type { MemberStatus } from './answers.js';
 import { ClusterPoller } from './cluster-poller.js';
 import { Members } from './members.js';
 import { obstaclesOf } from './obstacles.js';
-import { Rest } from './rest.js';
+import { isHttps, Rest } from './rest.js';
 import { Switchovers } from './switchovers.js';
 import { isPrimary, lagOf, statusOf, topologyOf, type MemberAnswer } from './view.js';
 
@@ -65,7 +65,7 @@ export class Patroni implements ClusterManager {
     const tls = remembered(() => openCertificates(config, log));
     const { 'patroni-user': user, 'patroni-password': password, 'patroni-timeout': timeout } = config;
     const urls = config['patroni-urls'];
-    const isEncrypted = urls.every((url) => /^https:/i.test(url));
+    const isEncrypted = urls.every(isHttps);
     const login = user === '' ? undefined : { user, password };
     const rest = new Rest({ login, isEncrypted, tls, timeout });
     const members = new Members(rest, urls);

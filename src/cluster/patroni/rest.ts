@@ -64,7 +64,7 @@ export class Rest {
     signal: AbortSignal,
   ): Promise<Answer> {
     const { login, isEncrypted } = this.#options;
-    if (login !== undefined && isEncrypted && !url.startsWith('https:')) {
+    if (login !== undefined && isEncrypted && !isHttps(url)) {
       const why =
         'the password was not sent: this URL uses http, although patroni-urls lists only https URLs';
       return Promise.reject(new PgcmError('refused', `${method} ${url}: ${why}`));
@@ -104,8 +104,12 @@ function pemOf(tls: Pem | undefined): Pick<RequestOptions, keyof Pem> {
   return tls === undefined ? {} : { ca: tls.ca, cert: tls.cert, key: tls.key };
 }
 
+export function isHttps(url: string): boolean {
+  return /^https:/i.test(url);
+}
+
 function exchange(url: string, options: RequestOptions, body: string | undefined): Promise<Answer> {
-  const request = url.startsWith('https:') ? requestOverHttps : http.request;
+  const request = isHttps(url) ? requestOverHttps : http.request;
   return new Promise((resolve, reject) => {
     const sent = request(url, { ...options, agent: false }, (response) => {
       const parts: Buffer[] = [];

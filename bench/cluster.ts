@@ -18,7 +18,7 @@ const healthyWithinMs = 120_000;
 const queryTimeoutMs = 20_000;
 const pollMs = 250;
 
-/** @throws unless there is exactly one primary and it has a synchronous standby */
+/** @throws if there is no primary, more than one primary, or no synchronous standby */
 export async function rolesOf(playground: Playground): Promise<Roles> {
   const nodes = await playground.hosts('postgres');
   const found = await Promise.all(

@@ -8,15 +8,15 @@ export interface DaemonLine extends LogLine {
   readonly host: string;
   readonly daemon: DaemonName;
   /**
-   * When the line was logged, as a machineClock() time. It can be off by 1 ms, because the log has millisecond
+   * The machineClock() time at which the line was logged. It can be off by 1 ms, because the log has millisecond
    * resolution.
    */
   readonly at: number;
 }
 
 /**
- * How many lines to read from the end of a log. This is enough for a whole benchmark run, because the daemons do not
- * flood their logs with repeats of the same error.
+ * How many lines to read from the end of a log. A daemon logs fewer lines than this in one benchmark run. Even an
+ * error that keeps repeating does not flood the log.
  */
 const lastLines = '2000';
 const roundingMs = 1;
@@ -73,8 +73,8 @@ export function patroniRequests(log: string): readonly number[] {
 
 /**
  * Returns the time at which the cluster manager was asked to move the primary. The request goes from `pgcm failover`
- * through `supervise` to the cluster manager. The time is taken from the log of `supervise`. So the delay between
- * `pgcm failover` and `supervise` counts as pgcm's overhead, not as the cluster manager's.
+ * through `supervise` to the cluster manager. The time is taken from the log of `supervise`. This way, the
+ * benchmark does not blame the cluster manager for the time that the request needs to reach `supervise`.
  */
 export function moveIssuedAt(lines: readonly DaemonLine[], target: string): number | undefined {
   return lines.find(

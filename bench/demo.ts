@@ -20,7 +20,7 @@ export interface DemoOptions {
 }
 
 const leadMs = 3_000;
-/** How much time the chart shows before the start and after the end of `pgcm failover`. */
+/** The chart covers the run of `pgcm failover`, plus this margin on each side. */
 const marginMs = 700;
 
 /** Runs the demo. Returns the problems that it found, or an empty list if the demo succeeded. */

@@ -8,8 +8,7 @@ const lastLines = '5000';
  * Returns how many milliseconds it took to fence the host `lost`: from Pacemaker's decision until the fencing device
  * confirmed the power-off. Returns undefined if the host was not fenced. Only Pacemaker's coordinator node (the DC)
  * logs the decision and the confirmation. Any node can be the DC, so this function reads the log of every node in
- * `nodes`.
- * @param nodes all Postgres nodes that are powered on
+ * `nodes`. That list must contain all Postgres nodes that are powered on.
  */
 export async function fencingOf(
   playground: Playground,
@@ -37,8 +36,8 @@ export function fencingIn(log: string, lost: string): number | undefined {
   for (const line of log.split('\n')) {
     const at = timeOf(line);
     if (at === undefined) continue;
-    // Match only the "Requesting fencing" message that Pacemaker's controller logs when it decides to fence the host.
-    // pacemaker-fenced also logs messages about this fencing, but later.
+    // The fencing begins when Pacemaker's controller decides to fence the host and logs "Requesting fencing".
+    // The pattern must not match the similar message that pacemaker-fenced logs later.
     if (new RegExp(`\\tnotice: Requesting fencing \\(\\w+\\) (of|targeting) node ${lost} `).test(line))
       began = at;
     if (began === undefined) continue;

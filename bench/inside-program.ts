@@ -38,8 +38,8 @@ export class InsideProgram<R extends { readonly kind: string }> {
   }
 
   /**
-   * @param name the name of a program in bench/inside, or a path relative to dist/. Omit the extension `.js`.
-   * @param place where and how the program runs
+   * Starts a program. `name` is either a file name in bench/inside, or a path relative to dist/. In both cases, omit
+   * the extension `.js`. The last argument says where and how the program runs.
    */
   static async start<R extends { readonly kind: string }>(
     playground: Playground,

@@ -36,18 +36,18 @@ export interface LossOptions {
 
 export interface LossResult extends ClientsView {
   readonly before: Roles;
-  /** When the fault injection started and finished. */
+  /** The start time and the end time of the fault injection. */
   readonly faultTime: { readonly from: number; readonly to: number };
   /** The new primary. */
   readonly primary: HostStatus;
-  /** When the new primary accepted its first write. */
+  /** The time at which the new primary accepted its first write. */
   readonly writable: number;
   readonly targets: readonly Target[];
   /** The row ids that exist on the new primary. */
   readonly present: ReadonlySet<number>;
   /** How long it took to fence the lost host, in ms, or undefined if the host was not fenced. */
   readonly fencing: number | undefined;
-  /** What `pgcm supervise` and `pgcm proxy` logged after the failure. Hosts without power are left out. */
+  /** The lines that `pgcm supervise` and `pgcm proxy` logged after the failure. Hosts without power are left out. */
   readonly daemons: readonly DaemonLine[];
 }
 
@@ -153,7 +153,7 @@ export function answeredSince(records: readonly LoadRecord[], since: number): Re
     const record = records[index];
     if (record?.kind !== 'ack') continue;
     if (record.sent > since) clients.add(record.client);
-    // The loop runs from the newest answer to the oldest. Once an answer is older than `since`, so are all the rest.
+    // The loop runs from the newest answer to the oldest, so it can stop at the first answer older than `since`.
     if (record.done < since) break;
   }
   return clients;

@@ -26,8 +26,8 @@ export interface LossReport extends Figures {
   readonly clients: number;
   readonly errors_per_client_max: number;
   /**
-   * How long fencing took. This time is included in `manager_ms`, the cluster manager's share of the outage.
-   * `fencing_ms` covers only the runs in which a host was fenced.
+   * How long fencing took, in the runs in which a host was fenced. This time is included in `manager_ms`, the cluster
+   * manager's share of the outage.
    */
   readonly fencing_ms?: Spread;
 }

@@ -33,8 +33,8 @@ What \`switchover\` and \`loss\` report
   that the machine is too busy for useful results.
   stall_ms      longest time in which no client got an acknowledgement for a write
   max_wait_ms   longest time that one successful statement took
-  manager_ms    the cluster manager's share of stall_ms. With \`switchover\`, it starts when the cluster manager is asked
-                to move the primary. With \`loss\`, it starts at the failure. It ends when the new primary accepts writes.
+  manager_ms    the cluster manager's share of stall_ms: the time from the request to move the primary (\`switchover\`)
+                or from the failure (\`loss\`) until the new primary accepts writes
   overhead_ms   stall_ms minus manager_ms
   errors        failed statements and connections
   lost          writes that were acknowledged, but are missing on the new primary
@@ -72,12 +72,12 @@ Options of \`peers\`
 Options of \`routes\`
   --proxies N         number of proxies (1000); the benchmark also measures 10 and 100 proxies
   --puts N            how many times the primary changes (50)
-  --kill ROLE         the benchmark kills one etcd member and restarts it later. ROLE selects this member: follower or
-                      leader (follower). Killing the leader interrupts the watches on all etcd members.
+  --kill ROLE         which etcd member the benchmark kills and later restarts: follower or leader (default: follower).
+                      Killing the leader interrupts the watches on all etcd members.
   --seconds SECONDS   how long to measure resource usage while the primary does not change (20)
   The report contains:
   applied_ms          time from a change of the primary until PgBouncer used the new primary
-  acked_ms            time from a change of the primary until the proxy's confirmation was in etcd
+  acked_ms            time from a change of the primary until the proxy confirmed in etcd that it had applied the change
   missed              the larger of two counts: how often a proxy did not apply a change within 10 s, and how often a
                       proxy did not confirm a change within 10 s
   reordered           how often a proxy applied or confirmed an older change after a newer change

@@ -33,7 +33,7 @@ export function slowestRate(acks: readonly Ack[], clients: readonly number[], { 
 }
 
 /**
- * @param present the ids of the rows that exist on the new primary after the failover
+ * @param present - The ids of the rows that exist on the new primary after the failover.
  * @returns two lists of row ids. Rows in `lost` were acknowledged, but are missing on the new primary. Rows in `doubt`
  * exist there, although the client got an error.
  */

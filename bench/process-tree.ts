@@ -43,8 +43,8 @@ export function parseStat(line: string): ProcessStat | undefined {
 
 /**
  * Adds up the memory and CPU time of a process and its descendants. Only descendants in the same Unix session count.
- * PostgreSQL runs in its own Unix session, so it is not counted. The CPU time includes children that have exited,
- * because Linux adds their CPU time to the parent's `reaped` field.
+ * This rule excludes PostgreSQL, which `pgcm supervise` starts in a separate session. The CPU time includes children
+ * that have exited, because Linux adds their CPU time to the parent's `reaped` field.
  */
 export function usageOf(root: number, stats: readonly ProcessStat[]): Usage | undefined {
   const found = stats.find(({ pid }) => pid === root);

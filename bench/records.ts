@@ -45,7 +45,7 @@ export type LoadRecord = Ack | Failure | Started | Ended;
 export interface Target {
   readonly name: string;
   readonly host: string;
-  /** Alternatives to `host`. A client tries `host` and these hosts, and uses the first one that accepts writes. */
+  /** More hosts to try besides `host`. A client uses the first host that accepts writes. */
   readonly others?: readonly string[];
   readonly port: number;
   readonly clients: number;
@@ -64,8 +64,8 @@ export interface LoadConfig {
 }
 
 /**
- * What the prober reports. The prober is a program that repeatedly checks whether a PostgreSQL server accepts writes.
- * It reports the initial state of the server, and then each change. Its last record is `ended`.
+ * An output record of the prober, a program that repeatedly checks whether a PostgreSQL server accepts writes. The
+ * prober reports the initial state of the server, and then each change. Its last record is `ended`.
  */
 export type ProbeRecord =
   | { readonly kind: 'recovery'; readonly at: number }
@@ -111,7 +111,7 @@ export type EtcdRole = (typeof etcdRoles)[number];
 export interface RoutesConfig {
   /** The measurement is repeated with each of these numbers of proxies. The last number gives the main result. */
   readonly sizes: readonly number[];
-  /** How many new routes are published in each measurement. Five more routes follow in a burst at the end. */
+  /** The number of new routes to publish in each measurement. Five extra routes then follow in quick succession. */
   readonly puts: number;
   /**
    * After a third of the routes are published, the benchmark kills the etcd member that has this role. Killing the

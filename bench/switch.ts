@@ -21,7 +21,7 @@ import {
 
 /** A group of clients. They are spread evenly over the PgBouncers of the selected hosts. */
 export interface Spread {
-  /** Selects the hosts by their kind. The default is every host with a PgBouncer. */
+  /** Only hosts of these kinds, such as `postgres`, are selected. The default is every host with a PgBouncer. */
   readonly kinds?: readonly HostKind[];
   readonly clients: number;
 }
@@ -50,9 +50,9 @@ export interface SwitchResult extends ClientsView {
   readonly present: ReadonlySet<number>;
   /** What `pgcm supervise` and `pgcm proxy` logged during the run. */
   readonly daemons: readonly DaemonLine[];
-  /** When the cluster manager was asked to move the primary. */
+  /** The time at which the cluster manager was asked to move the primary. */
   readonly moveIssued: number | undefined;
-  /** When the new primary acknowledged the prober's first write. */
+  /** The time at which the new primary acknowledged the prober's first write. */
   readonly writable: number | undefined;
   /** The longest time between two consecutive probes. */
   readonly longestProbeGap: number;

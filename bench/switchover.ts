@@ -51,8 +51,8 @@ export interface ProxiesReport {
   readonly without_proxies: Series;
   readonly with_proxies: Series;
   /**
-   * How much the additional proxies increase the median overhead (overhead_ms). The overhead is the time in which no
-   * client could write, minus the time that the cluster manager took to move the primary.
+   * The increase in the median overhead (overhead_ms) from `without_proxies` to `with_proxies`. The overhead is the
+   * time in which no client could write, minus the time that the cluster manager took to move the primary.
    */
   readonly growth_ms: number;
 }
@@ -239,7 +239,7 @@ function accuracyWarnings(
     ...rateWarnings(rate),
     ...(longestProbeGap > 10
       ? [
-          `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high: that was the longest gap between two probes of the new primary`,
+          `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,
         ]
       : []),
     ...(moveIssued === undefined

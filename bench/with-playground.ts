@@ -3,7 +3,7 @@ import { messageOf } from '../playground/errors.js';
 
 export interface PlaygroundChoice {
   readonly name: string;
-  /** What the hosts run. By default, they run a cluster with pgcm. */
+  /** Options for a new playground. By default, its hosts run a cluster with Pacemaker and pgcm. */
   readonly up?: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release'>;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;

@@ -56,7 +56,7 @@ export class Clients {
     for (const client of clients) void client.run(this.#stop.signal);
   }
 
-  /** What the clients have experienced since `event` (a switchover or a crash). */
+  /** Returns what the clients have experienced since `event` (a switchover or a crash). */
   async since(event: Mark): Promise<Experience> {
     await delay(settleMs);
     const to = machineClock();

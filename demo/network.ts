@@ -16,7 +16,7 @@ export class Network {
   static async claim(): Promise<Network> {
     for (let i = 1; i < 255; i += 1) {
       const prefix = `127.77.${i}`;
-      // The listening socket acts as a lock on this address range. The kernel closes the socket when the process exits.
+      // The listening socket is a lock on this address range. The kernel releases the lock when the process exits.
       const claim = await listen(`${prefix}.254`, 4_999);
       if (claim !== undefined) return new Network(prefix, claim.unref());
     }

@@ -12,7 +12,7 @@ export interface Programs {
   readonly postgres: string;
   readonly etcd: string;
   readonly pgbouncer: string;
-  /** Where the programs find shared libraries that this machine lacks, in the format of LD_LIBRARY_PATH. */
+  /** A value for LD_LIBRARY_PATH: the folders that contain the downloaded shared libraries. */
   readonly libraries: string;
 }
 

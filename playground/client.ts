@@ -116,7 +116,7 @@ export class Playground {
 
   /**
    * Run a command on a host as root, with a clean environment, and wait for it to exit.
-   * @param options timeoutMs is 30 s by default. After that time the command is killed.
+   * The command is killed after `options.timeoutMs` (30 s by default).
    */
   async exec(host: string, argv: readonly string[], options: ExecOptions = {}): Promise<RunResult> {
     const child = await this.spawn(host, argv);

@@ -15,9 +15,9 @@ export function look(playground: Playground, node: string): Promise<ClusterView>
 }
 
 /**
- * Finds the first part of the cluster that does not work yet. Checks the parts in the order in which they start, and
- * stops at the first problem. So most calls run only a few commands. The result completes the sentence "waiting for
- * ...".
+ * Finds the first part of the cluster that does not work yet. Checks the parts in the order in which they start. To
+ * save time, it skips the remaining checks after the first problem. The result completes the sentence
+ * "waiting for ...".
  */
 export async function missingInCluster(playground: Playground): Promise<Missing> {
   const { hosts } = await playground.status();

@@ -65,7 +65,7 @@ export async function installFromCondaForge(
       ],
       { timeoutMs: downloadDeadlineMs, signal },
     );
-    // Another process may have installed the same version in the meantime.
+    // Another process may have installed the same version in the meantime. If so, keep that installation.
     if (!existsSync(folder)) renameSync(prefix, folder);
     return folder;
   } catch (error) {

@@ -20,7 +20,7 @@ export async function nodeForHosts(release: Release, request: CondaRequest): Pro
   if (release.name !== releaseOfThisRoot() && variables.node_shared === true) {
     throw new PlaygroundError(
       `The playground hosts cannot run ${process.execPath}. This Node.js binary needs the shared libraries of this machine, but the hosts use a different Debian release (${release.name}).` +
-        ' Install micromamba, use Node.js from nodejs.org, or choose the Debian release of this machine.',
+        ' Install micromamba, use Node.js from nodejs.org, or give the hosts the same Debian release as this machine.',
     );
   }
   return dirname(dirname(process.execPath));

@@ -4,7 +4,7 @@ import { cleanEnvironment, signalIfThere } from './exec.js';
 
 export interface InsideOptions {
   readonly stdio?: StdioOptions;
-  /** Added to the environment of the command, which otherwise has only PATH, HOME, LANG and TERM. */
+  /** Extra environment variables for the command. By default, it gets only PATH, HOME, LANG and TERM. */
   readonly environment?: Readonly<Record<string, string>>;
   /** If true, the command stays in the caller's process group, so that Ctrl-C reaches it. */
   readonly foreground?: boolean;
@@ -16,8 +16,10 @@ export interface InsideOptions {
  *
  * nsenter does not forward signals. So kill() on the returned process is overridden: it sends the signal to the
  * command, not to nsenter.
- * @param world the PID of the playground's init process, in the PID namespace of this machine
- * @param init the PID of the host's init process, in the PID namespace of the playground
+ *
+ * The PID namespaces are nested: the real machine contains the playground, and the playground contains the hosts.
+ * @param world - The PID of the playground's init process, as the real machine sees it.
+ * @param init - The PID of the host's init process, as the playground sees it.
  */
 export function spawnInside(
   world: number,

@@ -2,9 +2,9 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 
 /**
- * Calls `callback` for each line of a stream. The caller must add an error handler to the stream. The readline
- * interface emits each stream error a second time. onLine() catches and ignores this duplicate, because an unhandled
- * error would crash the process.
+ * Calls `callback` for each line of a stream. The caller must add an error handler to the stream. Node's readline
+ * interface, which this function uses, emits each stream error a second time. This function ignores the duplicate with
+ * an empty handler. Without that handler, the duplicate would crash the process.
  */
 export function onLine(stream: Readable, callback: (line: string) => void): void {
   createInterface(stream).on('line', callback).on('error', ignore);

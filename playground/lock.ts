@@ -12,7 +12,8 @@ export interface Lock {
 
 /**
  * Take an exclusive lock on a file. Node cannot call flock(2), so a child process holds the lock. The child waits for
- * input on a pipe from this process. If this process exits or is killed, the pipe closes, and the child exits too.
+ * input on a pipe from this process. If this process exits or is killed, the pipe closes. The child then exits too,
+ * which releases the lock.
  * @param wait what to do if another process holds the lock: wait for it (true), or return undefined (false)
  */
 export async function takeLock(

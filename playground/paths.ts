@@ -71,8 +71,8 @@ export function cacheRoot(environment: NodeJS.ProcessEnv): string {
 }
 
 /**
- * Reads a folder path from an environment variable, and validates it. The path is used in overlayfs mount options,
- * where commas and colons are separators.
+ * Reads a folder path from an environment variable, and validates it. Only a few characters are allowed, because the
+ * path is used in overlayfs mount options. A comma or a colon would act as a separator there.
  */
 function usableFolder(variable: string, environment: NodeJS.ProcessEnv, preset: string): string {
   const folder = resolve(environment[variable] ?? preset);

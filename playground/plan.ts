@@ -14,7 +14,7 @@ export interface HostPlan {
   readonly address: string;
 }
 
-/** The maximum number of hosts of each kind. The address ranges have room for this number. */
+/** The maximum number of hosts of each kind. planHosts() has enough IP addresses for this many hosts. */
 export const maxHosts = 9;
 
 /** @returns Postgres nodes first, then application hosts, then one client host */

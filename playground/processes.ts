@@ -21,7 +21,7 @@ const markedPrograms = new Set(['unshare', 'sh', 'flock']);
 
 const markerPattern = /^pgcm-playground=([a-z0-9-]+)@(\/.*)$/;
 
-/** @param marker selects one playground. Without it, the processes of all playgrounds are returned */
+/** Returns the processes of the playground with this `marker`, or of all playgrounds if `marker` is omitted. */
 export function findMarked(marker?: string): MarkedProcess[] {
   return readdirSync('/proc')
     .filter((entry) => /^\d+$/.test(entry))
@@ -33,8 +33,8 @@ export function findMarked(marker?: string): MarkedProcess[] {
 }
 
 /**
- * A layer is a cached set of installed Debian packages. It is used by running playgrounds, and by the command
- * `npm run playground -- layer exec`. Returns the name and state folder of each such playground or command.
+ * Returns the name and state folder of each user of a layer (a cached set of installed Debian packages). A user is
+ * either a playground that is up, or a running `npm run playground -- layer exec` command.
  */
 export function layerUsers(): { name: string; directory: string }[] {
   return findMarked()
@@ -49,7 +49,7 @@ export function layerUsers(): { name: string; directory: string }[] {
 
 /**
  * Returns the PID of the playground's init process on this machine, or undefined if the playground is down.
- * @param program the script that the init process runs
+ * The argument `program` names the script that the init process runs.
  */
 export function findWorld(paths: PlaygroundPaths, program = 'world-init.sh'): number | undefined {
   return findMarked(paths.marker).find((found) => isInitOf(found, program))?.pid;
@@ -78,7 +78,8 @@ function describe(pid: number): MarkedProcess | undefined {
  * This function works in rounds. It first kills PID 1 of each namespace. The parent process, `unshare`, then reaps its
  * child and normally exits. Later rounds kill whatever is left. They also find newly forked processes, because these
  * inherit the marker.
- * @param keep PID of a process that must not be killed
+ *
+ * If `keep` is set, the process with that PID is not killed.
  * @returns how many processes were killed
  * @throws PlaygroundError if a process still exists after timeoutMs
  */

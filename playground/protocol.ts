@@ -31,7 +31,7 @@ export interface HostStatus {
   /** Whether all services of the host have been started since the host booted. */
   readonly started: boolean;
   readonly cable: 'plugged' | 'cut';
-  /** When `power` last changed, as an ISO date. */
+  /** The time of the last change of `power`, in ISO format. */
   readonly since: string;
 }
 

@@ -17,7 +17,7 @@ const standbyWithinMs = 10_000;
 const stoppedWithinMs = 30_000;
 const copiedWithinMs = 120_000;
 const streamsWithinMs = 20_000;
-/** The time limit for pg_rewind, or for a new copy of the data if pg_rewind is not possible. */
+/** How long pgcm or Patroni may take to repair a node. They run pg_rewind, or else copy the data again. */
 const rewoundWithinMs = 90_000;
 const maxReadmissions = 3;
 const pollMs = 200;
@@ -26,7 +26,7 @@ const pollMs = 200;
  * After a planned switchover, allows each old primary to start again as a standby. After a demotion, the stock agent
  * leaves PGSQL.lock on the old primary and refuses to start PostgreSQL until somebody deletes the file. Deleting the
  * file is safe after a planned switchover, because the new primary has all writes of the old primary. After an
- * unplanned failover, an administrator must check for missing writes before deleting the file.
+ * unplanned failover, an administrator must first check whether the new primary lacks any writes.
  *
  * @returns the nodes on which the file was deleted
  */
@@ -58,8 +58,8 @@ async function readmit(playground: Playground, name: string, via: string): Promi
 }
 
 /**
- * Returns the name of the new primary. This needs a wait, because crm_mon shows a promotion only after a moment.
- * rejoin() uses the name to skip the primary, which also has a lock file and must keep it.
+ * Waits until crm_mon shows the new primary, and returns its name. crm_mon shows a promotion with a short delay. The
+ * running primary also has a lock file. rejoin() needs the name so that it does not delete the file on that node.
  */
 async function waitForPrimary(playground: Playground, node: string): Promise<string> {
   const deadline = performance.now() + primaryWithinMs;
@@ -86,8 +86,8 @@ async function execChecked(playground: Playground, host: string, argv: readonly 
 /**
  * Makes the node `lost` a standby again after an unplanned failover. This node may have transactions that no other node
  * has. pgcm and Patroni repair the node by themselves, but the stock agent does not. The stock agent refuses to start
- * PostgreSQL on the old primary, and on any standby that was ahead of the new primary. In these two cases, this
- * function replaces the node's data with a base backup of the new primary.
+ * PostgreSQL on the old primary, and on any standby that was ahead of the new primary. If the stock agent refuses to
+ * start `lost`, this function replaces the node's data with a base backup of the new primary.
  *
  * @returns whether this function copied the data
  */
@@ -121,8 +121,8 @@ export async function rebuild(playground: Playground, lost: string, primary: Hos
   // If this standby had more WAL than the new primary, the agent has banned it with a Pacemaker constraint. Lift the
   // ban.
   await playground.exec(primary.name, ['crm_resource', '--clear', '--resource', 'pgsql', '--node', lost]);
-  // readmit() may have to be repeated. Pacemaker may have begun to start PostgreSQL during the copy. Such a start can
-  // still be running when readmit() returns. If the start then fails, Pacemaker blocks PostgreSQL on this node again.
+  // Pacemaker may have begun to start PostgreSQL during the copy. Such a start can still be running when readmit()
+  // returns. If the start then fails, Pacemaker blocks PostgreSQL on this node again. So readmit() is retried.
   for (let tries = 1; tries <= maxReadmissions; tries++) {
     await readmit(playground, lost, primary.name);
     if (await streams(playground, lost, primary.name)) return true;

@@ -44,7 +44,7 @@ export interface UpOptions {
   readonly agent?: AgentName | undefined;
   /** Patroni's dynamic configuration, as in `patronictl edit-config`. Overrides `patroniDefaults`. */
   readonly patroni?: PatroniSettings | undefined;
-  /** With 'hosts', `up` returns as soon as every host has booted, without waiting for a working cluster. */
+  /** `up` waits until every host has booted ('hosts'), or until the cluster works ('cluster', the default). */
   readonly until?: 'hosts' | 'cluster' | undefined;
   /** Makes the hosts run other software, such as pg_auto_failover, instead of pgcm. Requires `until: 'hosts'`. */
   readonly instead?: OtherSetup | undefined;

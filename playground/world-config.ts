@@ -15,7 +15,8 @@ export type PatroniSettings = Readonly<Record<string, string | number | boolean>
 
 /**
  * The settings of a playground. `playground up` writes them to world.json, which the playground's daemon reads at
- * startup. Commands that prune the package cache also read world.json, to see which folders are still in use.
+ * startup. All playgrounds share a package cache. Commands that clean up this cache also read world.json, to see which
+ * cache folders a playground still uses.
  */
 export interface WorldConfig {
   readonly name: string;
@@ -30,7 +31,7 @@ export interface WorldConfig {
    * The script that starts the services of a host, and runs as its PID 1. The path is relative to the checkout.
    */
   readonly start: string;
-  /** The folder of the Node.js that the hosts use. It contains bin/node. */
+  /** The Node.js installation folder that the hosts use. It contains bin/node. */
   readonly node: string;
   /** The folder that contains the installed Debian packages of the hosts. It is in the package cache (see layer.ts). */
   readonly layer: string;
@@ -53,7 +54,7 @@ export interface WorldConfig {
   readonly layerWork: string;
   readonly disks: DiskKind;
   readonly fencing: FencingKind;
-  /** When `up` ran, as an ISO date. */
+  /** The time at which `playground up` ran, in ISO format. */
   readonly since: string;
 }
 

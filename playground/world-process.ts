@@ -57,7 +57,7 @@ export async function endWorld(paths: PlaygroundPaths): Promise<boolean> {
   const killed = await endMarked(paths.marker, endDeadlineMs);
   removeLayerWork(paths);
   await removeCgroup(paths);
-  // The world's mounts are in another mount namespace, so this recursive delete cannot descend into them.
+  // This recursive delete is safe: file systems that the world mounted here are visible only in its own namespace.
   rmSync(paths.directory, { recursive: true, force: true });
   removeIfEmpty(dirname(paths.directory));
   return existed || killed > 0;

@@ -114,7 +114,7 @@ function print(text) {
   return 0;
 }
 
-/** Looks only at the first word, because `playground exec NODE CMD --help` asks for the help of CMD. */
+/** Checks only the first argument. In `playground exec NODE CMD --help`, the `--help` is meant for CMD. */
 function asksForHelp(args) {
   return args[0] === '--help' || args[0] === '-h' || args[0] === 'help';
 }

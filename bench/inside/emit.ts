@@ -31,7 +31,7 @@ export function stopSignal(seconds: number): AbortSignal {
   const controller = new AbortController();
   const stop = (): void => controller.abort();
   process.on('SIGTERM', stop).on('SIGINT', stop).on('SIGHUP', stop);
-  // The benchmark reads this program's stdout. If the benchmark has exited, the next write fails.
+  // Stop if the benchmark has exited. In that case nobody reads this program's stdout, so the next write fails.
   process.stdout.on('error', stop);
   return AbortSignal.any([controller.signal, AbortSignal.timeout(seconds * 1_000)]);
 }

@@ -133,8 +133,8 @@ export class LoadClient {
   #lost(connection: Client, error: Error): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
-    // If a statement is running, let #insert() record the failure. The statement usually fails together with the
-    // connection, and the two must count as one failure.
+    // A lost connection usually makes the running statement fail, too. That must count as one failure, not two. So if
+    // a statement is running, leave the recording to #insert().
     if (this.#inFlight) this.#lostMeanwhile = error;
     else this.#failed('idle', machineClock(), error);
   }

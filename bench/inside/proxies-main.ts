@@ -17,8 +17,8 @@ import { Emitter, stopSignal } from './emit.js';
 import { etcdOptions, followed, SimulatedProxy, warningsOnly } from './simulated-proxy.js';
 
 /**
- * How many proxies start at the same time. If all of them started at once, they would slow each other down until
- * requests to etcd time out.
+ * The number of proxies that start at the same time. Starting all proxies at once would slow them down so much that
+ * their requests to etcd would time out.
  */
 const atOnce = 10;
 
@@ -28,7 +28,7 @@ const emitter = new Emitter();
 const folder = await mkdtemp(join(tmpdir(), 'pgcm-proxies-'));
 const log = complaintsOf('');
 const etcd = createEtcd(etcdOptions(config, ''), log);
-/** This controller is aborted once all proxies are registered in etcd. That stops the watch on their registrations. */
+/** Stops the etcd watch in followReady() once all proxies have registered in etcd. */
 const registered = new AbortController();
 const registry = new EtcdProxyRegistry(etcd, followed, log);
 // Every proxy adds a listener to `stop`, so disable Node's warning about too many listeners.
@@ -70,7 +70,10 @@ async function run(name: string): Promise<void> {
   }
 }
 
-/** Tracks which proxies are registered and know the address of the primary. Stops when `registered` is aborted. */
+/**
+ * Watches etcd to track which proxies are ready. A proxy is ready when it has registered in etcd and knows the address
+ * of the primary. The watch ends at the call `registered.abort()`.
+ */
 function followReady(): Latest<ReadonlySet<string>> {
   const ready = new Latest<ReadonlySet<string>>(new Set());
   const following = registry.follow(

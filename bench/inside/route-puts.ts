@@ -10,7 +10,7 @@ import type { Acknowledgements } from './acknowledgements.js';
 
 /**
  * A proxy has this much time to apply a new route (the address of the primary). If the proxy takes longer, the route
- * counts as missed. The proxy may skip a route if it applies a newer one within this time.
+ * counts as missed. A skipped route does not count as missed if the proxy applies a newer route within this time.
  */
 export const limitMs = 10_000;
 /**

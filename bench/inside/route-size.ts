@@ -119,7 +119,7 @@ async function idleCost(
   seconds: number,
   signal: AbortSignal,
 ): Promise<IdleCost> {
-  // The proxies are registered, but may still be busy for a moment.
+  // The proxies have just started and may still be busy. Wait, so that their startup does not count as idle load.
   await delay(2_000, undefined, { signal });
   const look = async (): Promise<{ at: number; cpu: number; members: Metrics[] }> => ({
     at: machineClock(),

@@ -26,14 +26,14 @@ export interface Contender {
   restore(playground: Playground, lost: HostStatus, primary: HostStatus, signal: AbortSignal): Promise<void>;
 }
 
-/** How clients find the primary. Each method is measured separately on the same cluster. */
+/** A way for clients to find the primary. The benchmark measures each method separately, on the same cluster. */
 export interface ConnectionMethod {
   /** Identifies this method in the benchmark report. */
   readonly key: string;
   readonly title: string;
   /** Changes the settings of the cluster for this method. */
   prepare?(playground: Playground, signal: AbortSignal): Promise<void>;
-  /** @param hosts the hosts to which the clients may connect */
+  /** Returns the addresses to which the clients connect, chosen from `hosts`. */
   targets(hosts: readonly HostStatus[], clients: number): readonly Target[];
   /** Whether the clients know all Postgres nodes, and use the node that accepts writes. */
   readonly choosesHost?: boolean;

@@ -13,7 +13,7 @@ import { primaryOf } from './replication.js';
 export interface Observation extends ClientsView {
   readonly from: HostStatus;
   readonly to: HostStatus;
-  /** When the switchover was requested, or the power was cut. */
+  /** The time of the switchover request or of the power cut. */
   readonly eventTime: number;
   readonly targets: readonly Target[];
   /** The row ids that exist on the new primary. */
@@ -26,10 +26,7 @@ export interface ObserveOptions {
   readonly signal: AbortSignal;
 }
 
-/**
- * How long the clients write before the switchover or the power loss. After the recovery, they keep writing for just as
- * long.
- */
+/** The clients write for this long before the switchover or the power loss, and again after the recovery. */
 const leadMs = 3_000;
 const pollMs = 50;
 /**
@@ -50,7 +47,7 @@ export async function observe(
   await makeTables(playground, from.name);
   const hosts = await playground.hosts();
   const staying = event === 'loss' ? hosts.filter(({ name }) => name !== from.name) : hosts;
-  // Some clients choose the host themselves, as libpq can. They get all hosts, even the one that will lose power.
+  // Some clients choose the host themselves, as libpq can. Their host list includes the host that will lose power.
   const targets = method.targets(method.choosesHost === true ? hosts : staying, clients);
   const load = await startLoad(playground, targets);
   try {

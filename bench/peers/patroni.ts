@@ -78,6 +78,7 @@ function throughHaproxy(key: string, title: string, which: Times): ConnectionMet
   };
 }
 
+/** The result completes the message "waiting for ...". */
 async function missingServices(playground: Playground): Promise<Missing> {
   const slow = (await playground.hosts()).find(({ started }) => !started);
   return slow === undefined ? undefined : `the services on ${slow.name} to start`;
@@ -132,7 +133,7 @@ async function patronictl(playground: Playground, node: string, ...args: string[
 
 /**
  * Checks Patroni, PostgreSQL and HAProxy. Returns a description of the first thing that is not ready yet, or undefined
- * if everything is ready.
+ * if everything is ready. The description completes the message "waiting for ...".
  */
 async function missing(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');
@@ -145,6 +146,7 @@ async function missing(playground: Playground): Promise<Missing> {
   );
 }
 
+/** Checks that each HAProxy port leads to the primary. The result completes the message "waiting for ...". */
 async function missingRoute(playground: Playground): Promise<Missing> {
   const { address } = await primaryOf(playground);
   const [app] = await playground.hosts('app');
@@ -152,7 +154,7 @@ async function missingRoute(playground: Playground): Promise<Missing> {
     const target = `host=${app?.address ?? ''} port=${port} dbname=app user=app connect_timeout=2`;
     const argv = ['psql', '-XAtc', 'select host(inet_server_addr())', target];
     const { stdout } = await playground.exec('client01', argv);
-    if (stdout.trim() !== address) return `port ${port} of HAProxy to connect to ${address}`;
+    if (stdout.trim() !== address) return `HAProxy to forward port ${port} to ${address}`;
   }
   return undefined;
 }

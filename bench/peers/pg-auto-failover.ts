@@ -13,9 +13,9 @@ const shorterTimes = {
   primary_demote_timeout: 8_000,
 } as const;
 /**
- * A primary that is cut off from the network stops itself after this many seconds. The monitor promotes another node
- * after primary_demote_timeout. The old primary must have stopped by then, so `shorterPartitionTimeout` must be less
- * than primary_demote_timeout.
+ * A primary that is cut off from the network stops itself after this many seconds. This time must be shorter than
+ * primary_demote_timeout (above), which is how long the monitor waits before it promotes another node. Otherwise two
+ * primaries could run at once.
  */
 const shorterPartitionTimeout = 5;
 

@@ -3,7 +3,7 @@ import type { Missing } from '../../playground/cluster.js';
 import type { HostStatus } from '../../playground/protocol.js';
 import { isPrimary, sql } from '../cluster.js';
 
-/** @throws unless exactly one of the running nodes accepts writes */
+/** Returns the running node that accepts writes. Throws if there is no such node, or more than one. */
 export async function primaryOf(playground: Playground): Promise<HostStatus> {
   const nodes = (await playground.hosts('postgres')).filter(({ power }) => power === 'on');
   const answers = await Promise.all(nodes.map(({ name }) => isPrimary(playground, name)));

@@ -13,7 +13,14 @@ const captions: Readonly<Record<PeerEvent, string>> = {
   loss: "loss of the primary's host",
 };
 
-const columns = ['no write for', 'slowest write', 'errors', 'most errors for one client', 'lost', 'in doubt'];
+const columns = [
+  'no write for',
+  'slowest write',
+  'errors',
+  'most errors for one client',
+  'lost writes',
+  'writes in doubt',
+];
 
 /** Shows medians, with the range of all runs in parentheses. */
 export function table(event: PeerEvent, rows: readonly Row[]): string[] {

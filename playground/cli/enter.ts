@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 
 /**
  * Runs a command that inherits stdin, stdout and stderr, and waits for it to exit.
- * @param start a callback that spawns the command. Its argument `foreground` is true if stdin is a terminal
+ * @param start - This callback spawns the command. Its argument `foreground` is true if stdin is a terminal.
  * @returns the exit status, as in a shell: 128 + N if signal N killed the command
  */
 export async function enter(

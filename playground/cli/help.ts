@@ -4,7 +4,7 @@ Runs a complete PostgreSQL cluster on this machine. It includes etcd, PgBouncer 
 Patroni or pgcm itself runs PostgreSQL. Each host is a set of Linux namespaces with its own disk and its own network.
 The packages and settings of this machine stay as they are.
 
-Commands (NODE is the name of a host, for example pg01 or client01)
+Commands (NODE is the name of a host, for example pg01 or app01)
   up                   start a cluster and wait until it works
   down                 remove the cluster completely, even after an \`up\` that failed or was interrupted
   status               show which hosts are running, and which node is the primary
@@ -37,7 +37,8 @@ Options of \`up\`
                        'pgcm' is pgcm's own agent, and 'stock' is ocf:heartbeat:pgsql.
   --patroni NAME=VALUE only with Patroni: a setting of Patroni, for example ttl=20. You can repeat this option.
                        For asynchronous replication, use --patroni synchronous_mode=false.
-  --release NAME       Debian release of the hosts: bookworm or trixie (PGCM_RELEASE, or the release of this machine)
+  --release NAME       Debian release of the hosts: bookworm or trixie
+                       (default: $PGCM_RELEASE if it is set, otherwise the release of this machine)
   --installed          boot real Debian hosts with systemd, and install pgcm there as described in README.md. This
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
   --empty              like --installed, but do not install pgcm. The package is at /root/pgcm.deb.

@@ -55,7 +55,7 @@ function stateOf(host: HostStatus): string {
 function roleOf(host: HostStatus, cluster: ClusterView | undefined): string {
   if (host.kind !== 'postgres' || cluster === undefined) return '';
   if (cluster.primary === host.name) {
-    // Patroni keeps reporting a dead host as the primary until that host's leader lease expires.
+    // The reported primary may be switched off: Patroni reports a dead primary until its leader lease expires.
     return host.power === 'off' ? 'lost primary, not replaced yet' : 'primary';
   }
   if (cluster.standbys.includes(host.name)) return 'standby';

@@ -8,7 +8,7 @@ export interface ClusterKind {
   readonly apps: number;
   /** Whether the cluster uses fencing, which powers off an unreachable primary before another node is promoted. */
   readonly fences: boolean;
-  /** Where pgcm's daemons run. There is a PgBouncer beside each proxy. */
+  /** The kinds of host on which each pgcm daemon runs. There is a PgBouncer beside each proxy. */
   readonly daemons: Readonly<Record<DaemonName, readonly HostKind[]>>;
   /**
    * Asks the cluster manager on `node` for the state of the cluster. If the cluster manager does not answer, `quorum`
@@ -16,8 +16,9 @@ export interface ClusterKind {
    */
   look(playground: Playground, node: string): Promise<ClusterView>;
   /**
-   * Returns the end of a "waiting for ..." message, such as "waiting for Patroni to choose a leader". Returns undefined
-   * once there is a primary and all nodes are online. `view` is the state that the first Postgres node (pg01) reports.
+   * Describes what the cluster still lacks, for example "Patroni to choose a leader". The caller puts "waiting for" in
+   * front of this text. Returns undefined once there is a primary and all nodes are online. `view` is the state that
+   * the first Postgres node (pg01) reports.
    */
   missing(view: ClusterView, nodes: readonly HostStatus[]): Missing;
 }
@@ -42,7 +43,7 @@ export interface ClusterView {
 }
 
 /**
- * The part of the cluster that does not work yet. The text completes the sentence "waiting for ...". The value is
+ * A description of what the cluster still lacks. The text completes the sentence "waiting for ...". The value is
  * undefined if the whole cluster works.
  */
 export type Missing = string | undefined;

@@ -28,6 +28,7 @@ export const native: ClusterKind = {
     const { stdout } = await playground.exec(node, argv, { timeoutMs: lookTimeoutMs });
     return readNative(stdout);
   },
+  /** Returns the text that completes the message "waiting for ...", or undefined if the cluster is ready. */
   missing(view, nodes) {
     if (!view.quorum) return 'pgcm and etcd to start';
     if (view.primary === undefined) return 'pgcm to publish a primary';

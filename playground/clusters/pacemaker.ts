@@ -23,10 +23,7 @@ interface CrmMonView extends Omit<ClusterView, 'synchronous'> {
   readonly controller: string | undefined;
 }
 
-/**
- * @param xml output of `crm_mon --output-as=xml`. Any other text is treated as a cluster without quorum and without
- * nodes.
- */
+/** Parses the output of `crm_mon --output-as=xml`. For any other text, the result has no quorum and no nodes. */
 export function parseCrmMon(xml: string): CrmMonView {
   const controller = /<current_dc [^>]*>/.exec(xml)?.[0] ?? '';
   const nodes = /<nodes>([\s\S]*?)<\/nodes>/.exec(xml)?.[1] ?? '';

@@ -4,8 +4,8 @@ import { runChecked } from '../exec.js';
 import type { PlaygroundPaths } from '../paths.js';
 
 /**
- * Returns the path of the file that stores the name of the playground's control group (cgroup). This group has a
- * subgroup for each host, which the host's systemd needs. When a playground ends, the kernel does not remove these
+ * Returns the path of the file that stores the name of the playground's control group (cgroup). Each host gets a
+ * subgroup, because its systemd needs a cgroup of its own. When a playground ends, the kernel does not remove these
  * groups, so removeCgroup() must do that.
  */
 function fileOf(paths: PlaygroundPaths): string {
@@ -26,7 +26,7 @@ export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
     // Mount cgroup v2 in a private mount namespace, because some machines do not have it at /sys/fs/cgroup.
     'mount -t cgroup2 cgroup2 /sys/fs/cgroup',
     'cd "/sys/fs/cgroup/$0" || exit 0',
-    // After the last process has exited, the kernel needs a moment to mark the group as empty.
+    // Only an empty group can be removed. The kernel marks the group as empty shortly after its last process exits.
     'until grep -q "^populated 0" cgroup.events; do sleep 0.01; done',
     'cd ..',
     'find "$0" -depth -type d -exec rmdir {} +',

@@ -78,7 +78,7 @@ export class Hosts {
 
   /**
    * Creates a host, and waits until it has booted. The address must be in the network 10.0.0.0/24.
-   * @param original the name of an existing host to clone. By default, the new host is a fresh Debian installation.
+   * If `original` names an existing host, that host is cloned. Otherwise, the new host is a fresh Debian installation.
    */
   async up(host: string, address: string, original?: string): Promise<void> {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));

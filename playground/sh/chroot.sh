@@ -1,6 +1,7 @@
-# All playground hosts share the "layer", an overlay file system that contains their Debian packages.
-# The functions below are for the scripts that prepare the root folder of the layer or of a host. These scripts run in
-# their own mount and PID namespaces, so nothing stays mounted when they are killed.
+# Shared functions for the scripts that prepare the root folder of a playground host or of the "layer". The layer is an
+# overlay file system with the Debian packages that all hosts share.
+# The functions need not unmount anything: each calling script runs in its own mount and PID namespaces, so its mounts
+# disappear even if the script is killed.
 
 # Folders that we create here are part of the hosts' file system, so every user on the hosts must be able to read them.
 umask 022
@@ -58,7 +59,7 @@ in_layer() {
 mount_scratch() {
     mount -t tmpfs -o mode=0755 tmpfs "$3"
     mkdir "$3/layer" "$3/upper" "$3/work" "$3/root"
-    # Find the root file system that the layer overlays. baseOf() in layer.ts uses the same rule.
+    # Find the lower directory of the layer's overlay. Keep this rule in sync with baseOf() in layer.ts.
     base=$1/../../base
     [ -d "$base" ] || base=/
     mount -t overlay -o "lowerdir=$base,upperdir=$1/upper,workdir=$2,index=off" playground "$3/layer"

@@ -35,7 +35,7 @@ bind_read_only "$node" opt/node
 bind_read_only "$share" opt/power
 [ -z "$seed" ] || bind_read_only "$seed" opt/seed
 
-# Unmount the old root folder, so that the host cannot reach the files of this machine.
+# Make ROOT the root folder. Unmount the old root, so that the simulated host cannot reach the real machine's files.
 mkdir -p .old-root
 pivot_root . .old-root
 cd /

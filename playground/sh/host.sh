@@ -1,5 +1,6 @@
 #!/bin/sh
-# Control one test host (a systemd-nspawn container). This script runs in the namespaces of hosts-init.sh.
+# Control one test host (a systemd-nspawn container). This script runs inside the Linux namespaces in which
+# hosts-init.sh is PID 1.
 # Usage: host.sh FOLDER HOST COMMAND [ARG...]
 #   FOLDER           see hosts-init.sh
 # Commands:
@@ -11,7 +12,8 @@
 #   off              shut down
 #   cut, heal        unplug the network cable, and plug it in again
 set -eu
-# The folders that we create here are part of the host's file system.
+# The folders that this script creates become part of the test host's file system, so all users must be able to
+# read them.
 umask 022
 folder=$1 host=$2 command=$3
 own=$folder/$host

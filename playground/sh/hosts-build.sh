@@ -26,7 +26,7 @@ in_layer "$base" apt-get -q -y install --download-only "$@"
 in_layer "$base" sh -c 'cd /tmp && apt-get -q download systemd-container && dpkg-deb --extract systemd-container_*.deb nspawn'
 cp -R "$base/tmp/nspawn" "$result/nspawn"
 
-# The hosts have no DNS server.
+# Remove the DNS settings that were copied above: the test hosts have no DNS server.
 : >"$base/etc/resolv.conf"
 # Clear the machine-id, so that each host generates its own.
 : >"$base/etc/machine-id"

@@ -7,7 +7,9 @@
 #   BASE       the root file system that the layer overlays. It is / if the hosts run the same Debian release as this
 #              machine. If BASE does not exist, the script creates it.
 #   RELEASE    code name of the hosts' Debian release
-# Runs in its own mount and PID namespaces. Exit status 3: DIRECTORY is on a file system that cannot hold the layer.
+#
+# The script runs in its own mount and PID namespaces.
+# It exits with status 3 if DIRECTORY is on a file system that cannot hold the layer.
 set -eu
 . "$(dirname "$0")/chroot.sh"
 . "$(dirname "$0")/packages.sh"

@@ -1,11 +1,12 @@
 #!/bin/sh
-# Run one command in a temporary root folder. This folder is mounted over the "layer", an overlay that contains the
-# Debian packages of the playground's hosts.
+# Run one command in a temporary root folder. The Debian packages of the playground's hosts are installed in an overlay
+# file system, the "layer". The temporary root folder is a second overlay on top of the layer.
 # Usage: layer-exec.sh MARKER LAYER LAYER_WORK SCRATCH REPOSITORY NODE POSTGRESQL VARIABLE=VALUE... COMMAND...
 #   MARKER               a tag. Other playground commands look for it in the process list, to see if the layer is in use
 #   LAYER_WORK, SCRATCH  see mount_scratch in chroot.sh
 #   NODE                 the folder of Node.js, which contains bin/node
-#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. Name the folder after the version.
+#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. The folder's name must be the major
+#                        version, because the folder is mounted at /usr/lib/postgresql/<name>.
 #
 # This script runs as PID 1, in its own mount, pid, net, uts and ipc namespaces. When the script ends, the kernel ends
 # every process that the command has left running.

@@ -8,7 +8,10 @@
 say() { echo "layer: $*"; }
 
 # Mount an overlay in which apt-get can install packages, and set $root to its path.
-# Usage: open_root LOWER UPPER. UPPER.work and UPPER.root are temporary folders.
+# Usage: open_root LOWER UPPER
+#   LOWER  the overlay's read-only root folder
+#   UPPER  the folder that receives all changes
+# The function also creates two temporary folders, named like UPPER with the suffixes ".work" and ".root".
 open_root() {
     root=$2.root
     mkdir -p "$2" "$2.work" "$root" "$archives/partial"
@@ -30,7 +33,7 @@ open_root() {
     printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
     chmod 755 "$root/usr/sbin/policy-rc.d"
 
-    # Keep the downloaded packages. Container images have this file, which tells apt to delete them.
+    # In container images, the file docker-clean makes apt delete downloaded packages. We want to keep the packages.
     rm -f "$root/etc/apt/apt.conf.d/docker-clean"
     # Deleting this file stops man-db from updating its index. That saves several seconds.
     rm -f "$root/var/lib/man-db/auto-update"

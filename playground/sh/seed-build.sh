@@ -1,10 +1,12 @@
 #!/bin/sh
 # Create the data directory from which every Postgres node starts.
 # Usage: seed-build.sh MARKER LAYER DIRECTORY REPOSITORY SEGMENT
-#   MARKER     a tag on the command line, by which `playground down` finds this process
-#   DIRECTORY  the result is DIRECTORY/main; DIRECTORY/work is temporary
-#   SEGMENT    the size of a WAL file in MB
-# Runs in its own mount, pid and net namespaces.
+#   MARKER      any text; `playground down` finds this process by searching command lines for that text
+#   LAYER       the folder of the overlay file system that has the hosts' Debian packages
+#   DIRECTORY   the output folder: DIRECTORY/main becomes the data directory, and DIRECTORY/work is temporary
+#   REPOSITORY  the pgcm checkout
+#   SEGMENT     the size of a WAL file in MB
+# This script runs in its own mount, pid and net namespaces.
 set -eu
 . "$(dirname "$0")/chroot.sh"
 layer=$2 directory=$3 repository=$4 segment=$5

@@ -7,10 +7,10 @@
 # `playground up` was killed halfway.
 #
 # PID 1 inherits all orphaned processes and must collect their exit status. A shell does this, but Node does not. So
-# this shell is PID 1, and starts the daemon (COMMAND) as its child. When the daemon ends, the world ends, too, because
-# nobody could control the hosts any more.
+# this shell is PID 1, and starts the daemon (COMMAND) as its child. The daemon controls the playground's hosts. Nobody
+# can control them without it, so this script ends the world when the daemon exits.
 set -u
-# The daemon inherits this umask. It creates folders in the hosts' file system, and all users must be able to read them.
+# The daemon creates folders in the hosts' file system. This umask makes those folders readable for all users.
 umask 022
 shift
 ip link set lo up

@@ -37,7 +37,7 @@ export class Host {
   private state: State = { power: 'off', reason: 'not started yet', since: new Date() };
   private cable: HostStatus['cable'] = 'plugged';
   private fenced = false;
-  /** The reason for the power loss that is in progress. */
+  /** While powerOff() is running, this field holds its `reason` argument. */
   private ending: string | undefined;
   private queue: Promise<unknown> = Promise.resolve();
   private readonly root: string;
@@ -171,8 +171,8 @@ export class Host {
   }
 
   /**
-   * Queues a state change, so that only one runs at a time. For example, if powerOff() is called during a boot, it
-   * waits until the boot has finished.
+   * Queues a state change, so that only one runs at a time. For example, powerOff() waits until a boot in progress
+   * has finished.
    */
   private inTurn(change: () => Promise<void>): Promise<void> {
     const turn = this.queue.then(change);

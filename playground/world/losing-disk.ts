@@ -55,8 +55,8 @@ export class LosingDisk {
   }
 
   /**
-   * Mounts the disk again after drop(). Does nothing if the disk is still mounted. That is the case after a host has
-   * shut itself down, for example.
+   * Mounts the disk again after drop(). Does nothing if the disk is still mounted, for example because the host shut
+   * itself down and did not lose power.
    */
   async mount(): Promise<void> {
     if (this.mounted) return;

@@ -16,7 +16,7 @@ export class PowerSwitch {
 
   constructor(private readonly hosts: ReadonlyMap<string, Host>) {}
 
-  /** @param path where to create the Unix socket. Every host must be able to access this path. */
+  /** Listens on a Unix socket at `path`. Every host must be able to access this path. */
   listen(path: string): Promise<void> {
     const server = createServer((socket) => this.serve(socket));
     return new Promise((resolve, reject) => {
@@ -29,7 +29,7 @@ export class PowerSwitch {
   }
 
   private serve(socket: Socket): void {
-    // The connection breaks if a node fences itself.
+    // Socket errors are expected: a node that powers itself off breaks its own connection.
     socket.on('error', () => socket.destroy());
     onLine(socket, (line) => {
       void this.answer(line).then((answer) => {

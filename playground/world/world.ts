@@ -67,9 +67,9 @@ export class World {
     await this.mount('tmpfs', 'mode=0755', world);
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
-    // This overlay puts the layer on top of a base file system. Nothing writes to the layer, so both could normally be
-    // lowerdirs. But the base may be `/`, which contains the layer's folder, and the kernel refuses nested lowerdirs.
-    // So the layer is the upperdir. `index=off` lets several playgrounds mount the same upperdir.
+    // This overlay puts the layer on top of a base file system. The layer is the upperdir, although nothing writes to
+    // it. It cannot be a second lowerdir: the base may be `/`, which contains the layer's folder, and the kernel
+    // refuses nested lowerdirs. `index=off` lets several playgrounds mount the same upperdir.
     const options = `lowerdir=${baseOf(layer)},upperdir=${join(layer, 'upper')},workdir=${layerWork},index=off`;
     await this.mount('overlay', options, layerRoot);
     for (const host of this.hosts.values()) await host.makeDisk(layerRoot);

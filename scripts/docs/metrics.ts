@@ -8,8 +8,8 @@ import type { Metric } from '../../src/domain/metrics.js';
 import { code, replaceGenerated, table } from './markdown.js';
 
 /**
- * Returns all metrics, and which daemons export each metric. This function reads only the names and descriptions of the
- * metrics, and no values. So empty objects can stand in for the daemon components that normally supply the values.
+ * Returns each metric together with the daemons that export it. This function reads only the names and descriptions of
+ * the metrics, and no values. So empty objects can stand in for the daemon components that normally supply the values.
  */
 export function allMetrics(): readonly { readonly metric: Metric; readonly daemons: readonly string[] }[] {
   const byDaemon = {

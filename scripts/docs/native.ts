@@ -1,7 +1,10 @@
 import { decisions, type Decision, type View } from '../../src/cluster/native/decide.js';
 import { replaceGenerated, table } from './markdown.js';
 
-/** `decisions` lists the rules by which `pgcm supervise` runs PostgreSQL. This is the text for each rule condition. */
+/**
+ * `pgcm supervise` runs PostgreSQL according to the rules in `decisions`. The functions below put the conditions of
+ * these rules into words, for the table in docs/native.md.
+ */
 const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance mode is on',
   record: ([state]) =>
@@ -14,7 +17,7 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
   isConfirmed: ([yes]) =>
     `the entitlement record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>
-    'the etcd outage has reached `isolation-timeout`,<br>**and** a promotable standby is not streaming from this member',
+    'the outage has lasted for `isolation-timeout`,<br>**and** a promotable standby is not streaming from this member',
   primary: ([state]) => `the primary ${state === 'works' ? 'works' : 'is lost'}`,
   stream: ([state]) =>
     state === 'differs'
@@ -26,10 +29,10 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
 };
 
 const localTexts: Readonly<Record<View['local'], string>> = {
-  empty: 'this member has no data',
+  empty: 'the data directory is empty',
   vanished: 'the local data has disappeared',
   foreign: 'the local data belongs to another cluster',
-  unfinished: 'the local data is incomplete',
+  unfinished: 'its data is incomplete',
   remains: 'the postmaster is gone, but its child processes still run',
   stopped: 'PostgreSQL is stopped',
   starting: 'PostgreSQL is starting',

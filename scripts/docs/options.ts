@@ -21,7 +21,7 @@ export function withOptionTables(document: string): string {
     const options = own.length === 0 ? 'This command has no options of its own.\n' : optionsTable(own);
     return `## pgcm ${command}\n\n${sentence(commandTexts[command].summary)}\n\n${options}`;
   });
-  const common = `## All commands\n\n\`pgcm token\` has no etcd options. \`pgcm init\` and \`pgcm join\` need the etcd options only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
+  const common = `## All commands\n\nThese options apply to all commands, except that \`pgcm token\` does not have the \`etcd-*\` options. \`pgcm init\` and \`pgcm join\` need the etcd options only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
   return replaceGenerated(document, 'options', [common, ...sections].join('\n'));
 }
 

@@ -33,7 +33,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/failover/request',
     about:
       'With this key, `pgcm failover` asks every proxy to pause its clients, and later to let them continue. The key has the ' +
-      'same lease as the failover lock. So the key disappears even if `pgcm failover` is killed.',
+      'same lease as the failover lock. If `pgcm failover` is killed, the lease expires, and etcd deletes the key.',
     record: pauseRequest,
   },
   {
@@ -79,9 +79,9 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/topology',
     about:
       'The topology describes the primary and its standbys. `pgcm supervise` updates this key whenever one of the fields below changes. If the primary changes, the same transaction also writes the ' +
-      'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. The topology with the lower system ' +
-      'identifier is older. If the identifiers are equal, the topology with the lower timeline is older. A timeline has only one ' +
-      'primary, so `pgcm supervise` also refuses to replace a working primary with another on the same timeline. Delete this key ' +
+      'address of the primary to `/master`. `pgcm supervise` never overwrites a topology with an older one. A PostgreSQL system identifier ' +
+      'begins with the time at which initdb ran, so the topology with the lower identifier is older. If the identifiers are equal, the topology with the lower timeline is older. A timeline can have only one ' +
+      'primary. So if the stored topology shows a working primary, `pgcm supervise` refuses to publish a different working primary for the same timeline. Delete this key ' +
       'if an older topology must be published, for example after you have restored PostgreSQL from a backup.',
     record: topology,
   },

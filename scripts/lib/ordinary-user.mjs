@@ -35,7 +35,7 @@ export async function runAsOrdinaryUser(name, args) {
     ...options,
     node: join(copy, 'node'),
   });
-  // With --keep, the demo keeps running from the copy. The command that stops the demo removes the copy later.
+  // With --keep, the demo's cluster is still running and needs the copied files. demo/stop.ts removes them later.
   if (!args.includes('--keep')) rmSync(copy, { recursive: true, force: true });
   return status;
 }

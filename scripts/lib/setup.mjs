@@ -30,8 +30,9 @@ export function prepare(loud) {
 
 function dependencies(loud) {
   const stamp = inRepository('node_modules', '.pgcm-installed');
-  // The stamp file holds a hash of the inputs of the last `npm ci`. The inputs include the Node version, because native
-  // modules depend on it. `npm ci` deletes node_modules, so it also deletes the stamp file.
+  // The file `stamp` marks a successful `npm ci`, and holds a hash of its inputs. The inputs include the Node version,
+  // because native modules depend on it. A failed `npm ci` leaves no outdated stamp, because npm first empties
+  // node_modules.
   const wanted = hashOf([inRepository('package.json'), inRepository('package-lock.json')], process.version);
   if (stampIs(stamp, wanted)) {
     if (loud) say('dependencies: unchanged');

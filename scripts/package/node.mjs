@@ -1,5 +1,5 @@
-// pgcm's Debian package includes its own Node.js. This Node.js comes from conda-forge, because Debian 12 and Ubuntu
-// 24.04 have only Node.js 18.
+// pgcm needs Node.js 20 or later, but Debian 12 and Ubuntu 24.04 have only Node.js 18. So pgcm's Debian package
+// includes its own Node.js, which comes from conda-forge.
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { filesBelow } from '../lib/checkout.mjs';
@@ -23,7 +23,7 @@ const ofDebian = /^(lib(c|m|dl|rt|pthread|resolv)\.so\.\d|ld-linux)/;
  * @param {object} options
  * @param {string} options.version the major version of Node.js
  * @param {string} options.cache the folder for downloads
- * @param {string} options.home where the package will install the contents of `target`
+ * @param {string} options.home the folder into which the Debian package will install the contents of `target`
  * @returns {import('./copyright.mjs').Part[]} the bundled conda packages, for the copyright file
  */
 export function addNode({ architecture, version, cache, target, home }) {

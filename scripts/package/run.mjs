@@ -10,8 +10,7 @@ const installation = {
 };
 
 /**
- * Runs a program, and waits until it exits.
- * @param environment additional environment variables
+ * Runs a program, and waits until it exits. The variables in `environment` are added to the program's environment.
  * @returns the program's stdout
  */
 export function run(program, args, environment = {}) {

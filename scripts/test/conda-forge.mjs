@@ -4,7 +4,7 @@ import { Problem } from '../lib/problem.mjs';
 import { say } from '../lib/say.mjs';
 
 /**
- * Installs the given major version of Node.js or PostgreSQL, unless the playground has already cached it.
+ * Installs the given major version of Node.js or PostgreSQL into a cache folder. Reuses an earlier installation.
  * @returns the installation prefix, or undefined if a download is needed but micromamba is missing
  * @throws Problem if the installation fails
  */

@@ -6,7 +6,7 @@ export const WHOLE_MACHINE = 12;
 
 /**
  * @typedef {object} Job
- * @property {number} share how much of the machine the job may use
+ * @property {number} share - The part of the machine's capacity that the job may use.
  * @property {() => Promise<T>} run
  * @template T
  */

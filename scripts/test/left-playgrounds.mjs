@@ -7,9 +7,9 @@ import { compiled } from '../lib/checkout.mjs';
 export const sharedPlayground = 't-shared';
 
 /**
- * Removes every playground whose state is in `folder`, except the shared one.
- * @returns an error message for each leftover playground, even if it was removed successfully. The reason is that
- * each test must remove its own playground.
+ * Removes every playground whose state is in `folder`, except the shared one. Each test must remove its own playground,
+ * so a leftover playground is an error even if this function can remove it.
+ * @returns an error message for each leftover playground
  */
 export function endLeftPlaygrounds(folder, print) {
   // The folder can be missing, because it is deleted together with the last playground.

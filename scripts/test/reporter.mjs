@@ -1,13 +1,13 @@
 // Prints human-readable results for one test file, like node:test's `spec` reporter. After each test, it also prints
 // one line of JSON for the test runner (test-file.mjs), with the counts so far. This line begins with the byte 0x1e,
-// which no test prints. The results and the counts both go to standard output, which the test runner can read even if
-// the test runs in a namespace or a chroot.
+// which no test prints. The counts share standard output with the results. The reason is that the test runner can read
+// standard output even if the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';
 
 /** Node gives this reason for skipping a test that does not match --test-name-pattern. Such tests are not counted. */
 const leftOut = 'test name does not match pattern';
 
-/** The totals that `spec` prints for each file. They are left out, because the test runner prints its own totals. */
+/** Matches the totals that `spec` prints for each file. This reporter drops them: the test runner prints its own. */
 const totals = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) /;
 
 export default async function* report(source) {
@@ -23,7 +23,7 @@ export default async function* report(source) {
   for await (const chunk of spec) yield chunk;
 }
 
-/** @returns whether this event is the result of a test */
+/** If the event is a test result, adds it to `counts` and returns true. */
 function count(counts, { type, data }) {
   if (type !== 'test:pass' && type !== 'test:fail') return false;
   if (data.details?.type === 'suite' && !isOwnResult(type, data)) return false;

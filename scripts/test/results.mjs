@@ -3,9 +3,9 @@
 /**
  * @typedef {object} Result
  * @property {number} passed
- * @property {string[]} failed the name of each failed test, and why it failed
- * @property {string[]} skipped names of tests
- * @property {string[]} [complaints] what went wrong besides failed tests; each counts as a failure
+ * @property {string[]} failed - One entry for each failed test: its name, and why it failed.
+ * @property {string[]} skipped - The names of the skipped tests.
+ * @property {string[]} [complaints] - Other problems, such as a test file that timed out. Each counts as a failure.
  */
 
 export function print(text) {

@@ -14,8 +14,8 @@ import { planTestFiles, removePlaygroundFolder } from './test-files.mjs';
 
 /**
  * The parts that can be named on the command line, in the order in which they run. A part has one or more stages, for
- * example one for each Debian release. The summary has a line for each stage. Type checking is not listed, because tsc
- * has already run.
+ * example one for each Debian release. The summary has a line for each stage. Type checking is not listed, because
+ * `npm test` runs tsc before any part.
  */
 const parts = {
   lint: () => [{ name: 'lint', plan: lint }],
@@ -39,7 +39,7 @@ const parts = {
         planTestFiles('acceptance', options.pattern ? options : { ...options, except: /^release$/ }),
     },
   ],
-  // The long jobs come first. Otherwise one of them would run alone at the end, with the other processors idle.
+  // The slowest stages are listed first. If a slow stage started last, it would run alone while other processors idle.
   releases: async () => [
     ...(await otherReleases()).map((release) => ({
       name: `package on ${release}`,
@@ -77,9 +77,9 @@ const oldestNode = '20';
 const newestPostgresql = '18';
 
 /**
- * The files in test/contract that run on one Debian release only, because they test our own code: pgcm, the benchmarks
- * and the playground. The other files run on every release, because they check how etcd, PostgreSQL, PgBouncer and
- * Pacemaker behave.
+ * Matches the files in test/contract that test our own code (pgcm, the benchmarks and the playground). This code is the
+ * same on every Debian release, so these files run on one release only. The other files test etcd, PostgreSQL,
+ * PgBouncer and Pacemaker. Their versions differ between releases, so those files run on every release.
  */
 const sameOnEveryRelease = new RegExp(
   `^(${[
@@ -103,8 +103,8 @@ function testStage(kind) {
 
 /**
  * Returns the path of a Node.js binary, in the version that pgcm's Debian package includes. That version runs the model
- * tests twice as fast as Node.js 20. If micromamba is missing or the user is not root, this function returns the path
- * of the running Node.js instead.
+ * tests twice as fast as Node.js 20. Installing it needs micromamba and root. If either is missing, this function
+ * returns the path of the running Node.js instead.
  */
 async function nodeOfPackage() {
   if (process.getuid() !== 0) return process.execPath;
@@ -142,7 +142,8 @@ function unitTestsOnOldestNode(options) {
 }
 
 /**
- * Plans tests that need a program from conda-forge. If micromamba is needed but missing, they count as skipped.
+ * Installs a program from conda-forge, and plans the tests that need it. If the program is not cached and micromamba is
+ * missing, the tests count as skipped.
  * @param plan is called with the folder in which the program is installed, and returns the jobs
  */
 async function withProgram(name, version, plan) {
@@ -198,8 +199,8 @@ export function parseTestArguments(args) {
     pattern: pattern === undefined ? undefined : regularExpression(pattern),
     isQuick: args.length === 0,
     needsMachine,
-    // Unit tests need no Debian packages. So if the whole unit suite is selected, it runs while the packages for the
-    // other parts are being installed.
+    // Whether to install the Debian packages before any test starts. Unit tests need no packages. So if all unit tests
+    // are selected, the installation runs in parallel with them instead.
     installsFirst: needsMachine && (pattern !== undefined || !wanted.includes('unit')),
     // The part `node` installs an older Node.js into the playground's cache, and root owns that cache.
     needsRoot: needsMachine || wanted.includes('node'),

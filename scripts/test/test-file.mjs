@@ -62,7 +62,7 @@ export async function runTestFile({ command, file, timeoutMs, mayBeEmpty, signal
   else if (countOf(counts) === 0 && !mayBeEmpty) {
     complaints.push('contains no test');
   }
-  // A process that was just killed needs a moment to disappear.
+  // Wait before reporting leftover processes, because a process that was just killed needs a moment to disappear.
   const patience = performance.now() + lingerMs;
   while (groupIsThere(child.pid) && performance.now() < patience) await delay(20);
   if (groupIsThere(child.pid)) {

@@ -36,16 +36,16 @@ const playgrounds = `/run/pgcm-test-${process.pid}`;
 /**
  * @param {keyof kinds} kind
  * @param {object} options
- * @param {RegExp} [options.pattern] selects files by name. If it matches no file name, it selects tests by name instead
+ * @param {RegExp} [options.pattern] runs only the files whose name matches. If no file name matches, runs only the
+ * individual tests whose name matches
  * @param {boolean} [options.isQuick] leaves out files that export `onlyInFullRun`
  * @param {RegExp} [options.except] leaves out files whose name matches
  * @param {AbortSignal} options.signal
- * @param {string} [options.node] the path of the Node.js that runs the tests. The default is the Node.js that runs this
- * program
+ * @param {string} [options.node] the path of the `node` binary for the tests (default: `process.execPath`)
  * @param {object} [options.environment] additional environment variables for the tests
  * @param {string} options.stage the label for this stage of the test run in the output
- * @returns a list of jobs. Each job runs one or more files, and returns one result per file. An extra result at the end
- * holds any errors from removing the playground that these files shared
+ * @returns a list of jobs. Each job runs one or more files. If the files share a playground, the job then removes that
+ * playground. The job returns one result per file, and one last result with any errors from the removal
  */
 export function planTestFiles(kind, options) {
   const { pattern, isQuick, except } = options;
@@ -54,8 +54,8 @@ export function planTestFiles(kind, options) {
     .filter((file) => !isQuick || !textOf(file).includes('export const onlyInFullRun ='))
     .filter((file) => except === undefined || !except.test(nameOf(file)));
   const byName = all.filter((file) => pattern?.test(basename(file)));
-  // If no file name matches, the pattern selects tests by name. In that case, a file runs only if its source code
-  // matches the pattern. Any other file would start its servers and then skip all its tests.
+  // If no file name matches, the pattern selects tests by name. In that case, leave out each file whose source code
+  // does not match the pattern. Such a file has no matching test, so it would start its servers for nothing.
   const files = byName.length > 0 ? byName : all.filter((file) => pattern?.test(textOf(file)) ?? true);
   const namePattern = byName.length > 0 ? undefined : pattern;
 
@@ -93,7 +93,7 @@ export function plan(files) {
   };
 }
 
-/** Each of these calls stands for one shared playground. All test files that contain the call use that playground. */
+/** A test file gets a shared playground by calling one of these functions. There is one playground per function. */
 const sharedPlaygrounds = ['Cluster.shared(', 'Cluster.sharedWithPacemaker('];
 
 function sharedBy(file) {

@@ -38,8 +38,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     pause: (order, mandate, signal) => ask(signal, (api) => api.pause(order, mandate, signal)),
     resume: (target, timeout, mandate, signal) =>
       ask(signal, (api) => api.resume(target, timeout, mandate, signal)),
-    // migrate() moves the primary. A supervise process may have started the move even though it did not answer. A retry
-    // on another process would hide this from the caller, so this call is never retried.
+    // migrate() moves the primary. A supervise process may have started the move even though it did not answer. This
+    // call is never retried on another process, because the caller must learn that the move may already be under way.
     migrate: (target, mandate, timeout, signal) =>
       ask(signal, (api) => api.migrate(target, mandate, timeout, signal), 1),
     unmigrate: (mandate, timeout, signal) => ask(signal, (api) => api.unmigrate(mandate, timeout, signal)),

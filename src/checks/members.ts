@@ -41,7 +41,8 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
     const node = nodes.get(name);
     const postgres = node && valueOf(node.inspection)?.postgres;
     const role = member?.role ?? publishedRole;
-    // The application_name of a standby may differ from its member name. So pgcm also compares the addresses.
+    // Find the WAL sender that serves this member. A WAL sender is named after the standby's application_name, which
+    // may differ from the member name. So a matching address counts too.
     const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
     return {
       name,
@@ -60,10 +61,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
 /**
  * Returns the members that are listed in the topology in etcd.
  *
- * `pgcm supervise` always publishes the topology and the route (the primary's address) together. So if they disagree
- * about the primary, another program (such as pgsql-cluster-manager) must have moved the primary. The addresses in the
- * topology are then still right, but the roles are outdated. In that case, this function returns all roles as
- * 'unknown'.
+ * `pgcm supervise` always publishes the topology and the route (the primary's address) together. So if the two name
+ * different primaries, another program (such as pgsql-cluster-manager) must have moved the primary and updated only the
+ * route. The addresses in the topology are then still right, but the roles are outdated. In that case, this function
+ * returns all roles as 'unknown'.
  */
 function publishedMembers(facts: Facts): readonly PublishedMember[] {
   const topology = valueOf(facts.topology);

@@ -43,8 +43,8 @@ export interface NodeFacts {
   readonly inspection: Answer<NodeInspection>;
   /**
    * When `pgcm supervise` runs outside the database hosts, every instance can act for all members. So a switchover
-   * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager,
-   * while another instance does its work.
+   * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager.
+   * The flag is set only if a working instance exists.
    */
   readonly isSpare?: true;
 }
@@ -131,8 +131,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 
 /**
  * Asks each `pgcm supervise` for the state of its node. An instance that runs outside the database hosts acts for
- * several members. In the result, such an instance is replaced by one entry per member. If the instance cannot reach
- * the cluster manager, it keeps its own entry.
+ * several members. In the result, such an instance is replaced by one entry per member. An instance that cannot reach
+ * the cluster manager is not replaced: the result has one entry for the instance itself.
  */
 async function askNodes(
   apis: readonly NodeApi[],
@@ -242,7 +242,7 @@ export function whyNoApi({ nodes }: Facts): string {
   const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
   return silent.length === 0
     ? 'failover-api-endpoints has no endpoint for this member'
-    : `no endpoint has answered for this member; these endpoints do not answer: ${silent.join(', ')}`;
+    : `no working endpoint belongs to this member, and these endpoints do not answer: ${silent.join(', ')}`;
 }
 
 /** The cluster as the cluster manager sees it. Prefers the view of a node with quorum. */

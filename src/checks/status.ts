@@ -36,7 +36,7 @@ export interface ClusterStatus {
   readonly vanished: readonly SeenProxy[];
   readonly lock: FoundLock | 'free' | undefined;
   readonly request: PauseRequest | 'none' | undefined;
-  /** The ids of the switchovers that still have a move request in the cluster manager. */
+  /** The cluster manager stores requests to move the primary. These are the ids of the switchovers that made them. */
   readonly moves: readonly string[] | undefined;
   /** The members that may be promoted. Undefined if the entitlement record is missing or unreadable. */
   readonly entitled: readonly string[] | undefined;
@@ -100,8 +100,8 @@ const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
 function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {
   return apis.flatMap((api) => {
-    // A `pgcm supervise` that runs outside the database hosts may have no entry in `nodes`. In that case, show its
-    // endpoint as the host.
+    // If `pgcm supervise` does not run on a database host, `nodes` may have no entry for it. Then show its endpoint
+    // instead of a node name.
     const node = nodes.find((one) => one.api === api);
     const host = node === undefined ? api.endpoint : labelOf(node);
     const expires = api.certificateExpires?.();
@@ -134,8 +134,8 @@ function notesAbout(facts: Facts): ClusterStatus['notes'] {
 }
 
 /**
- * Returns true if the switchover with the id `run` has certainly ended: either the failover lock is free, or another
- * switchover holds it.
+ * Returns true if the switchover with the id `run` has certainly ended. A running switchover holds the failover lock.
+ * So `run` has ended if the lock is free, or if another switchover holds the lock.
  */
 function hasEnded(run: string, { lock }: Facts): boolean {
   if (lock.kind !== 'answer') return false;
@@ -145,8 +145,8 @@ function hasEnded(run: string, { lock }: Facts): boolean {
 function unknownIn(facts: Facts): readonly string[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
-  // Report members without an endpoint only if all endpoints answer. An endpoint that does not answer could belong to
-  // one of these members.
+  // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
+  // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
   return [
     ...silentInEtcd(facts),
@@ -179,8 +179,8 @@ function primarySince(facts: Facts, address: string): string | undefined {
 }
 
 /**
- * Returns the end time of the last successful switchover. Returns undefined unless that switchover moved the primary to
- * `address`.
+ * If the last successful switchover moved the primary to `address`, returns the end time of that switchover. Otherwise
+ * returns undefined.
  */
 function movedAt(facts: Facts, address: string): string | undefined {
   const last = valueOf(facts.history)?.reports.find(({ outcome }) => outcome === 'done');

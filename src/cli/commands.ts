@@ -66,7 +66,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
         '`pgcm leave` on it instead. A removed application host loses its permissions ' +
-        'in etcd. If you run your own etcd, you must revoke these permissions yourself. ' +
+        'in etcd. But if pgcm did not set up your etcd, you must revoke these permissions yourself. ' +
         'The certificate of the removed host stays valid, so that host can still ' +
         'read the state of the cluster.',
     ],
@@ -87,11 +87,11 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   supervise: {
     summary: 'publish the address of the primary, and serve the failover API',
     about: [
-      'Runs on each Postgres node (with Patroni, it can run on other hosts instead). supervise gets the address of the primary from the ' +
-        'cluster manager and publishes it in etcd. If supervise runs on a node without quorum, it does not change the published address.',
+      'Gets the address of the primary from the cluster manager and publishes it in etcd. Run supervise on each Postgres node. With ' +
+        'Patroni, you can run it on other hosts instead. If supervise runs on a node without quorum, it does not change the published address.',
       'With cluster-manager = "native", supervise also starts, stops and promotes PostgreSQL on its host. ' +
-        'With pacemaker-agent = "pgcm", supervise performs these actions when the cluster manager requests them. In both cases, supervise ' +
-        'on the new primary publishes the new address as soon as the promotion is recorded in etcd.',
+        'With pacemaker-agent = "pgcm", supervise performs these actions when the cluster manager requests them. When supervise promotes ' +
+        'PostgreSQL, it publishes the address of the new primary as soon as the promotion is recorded in etcd.',
       'supervise also serves the API that `pgcm failover` calls to pause clients and move the primary.',
       'If the cluster manager, etcd, PgBouncer or PostgreSQL fails, supervise keeps running, logs the problem and tries again.',
     ],
@@ -115,7 +115,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'undoes everything else. You can run the command on any machine that reaches etcd and the nodes.',
       'Before the move begins, Ctrl-C (or SIGTERM, or closing the terminal) cancels the command and undoes everything. Once ' +
         'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
-        'second Ctrl-C kills the command immediately. Clients then continue after the pause-expiry timeout, or as soon as you run ' +
+        'second Ctrl-C kills the command immediately. Paused clients then wait until the pause expires (option pause-expiry), or until you run ' +
         '`pgcm cleanup`.',
       'The pause has four phases, each with its own timeout. First, open transactions finish (pause-timeout). ' +
         'Next, pgcm asks the cluster manager for the move (timeout: 2 x pacemaker-timeout). Then the standby is promoted ' +
@@ -139,13 +139,14 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   cleanup: {
     summary: 'clean up after a failover command that died',
     about: [
-      'If pgcm has asked the cluster manager to move the primary, this command withdraws that request. Then it lets all paused ' +
+      'If pgcm has asked the cluster manager to move the primary, this command withdraws that request. Then the command lets all paused ' +
         'clients continue on their current server. But if the request cannot be withdrawn, clients stay paused, because the ' +
-        'primary might still move. The command also deletes the pause request and the lock of the dead failover. It prints one line for each leftover it finds.',
+        'primary might still move. The command also deletes what the dead failover left in etcd: its lock, and the key that tells ' +
+        'the proxies to pause. The output has one line for each leftover.',
       'Without this command, the same clean-up happens automatically, but later: clients continue after the pause-expiry timeout, the ' +
         'lock expires after 10 s, and supervise cancels an abandoned move within a minute.',
       'You can run this command at any time, and repeat it. If a failover is still running, the command changes nothing ' +
-        'and reports which failover it is.',
+        'and names the running failover.',
     ],
     statuses: [
       ['0', 'success: nothing is left to clean up'],
@@ -187,15 +188,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'replace a lost entitlement record (the list of members that may be promoted)',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
-        "or with pgcm's own resource agent. To promote a member, pgcm needs a valid entitlement record in etcd. The record " +
-        'may be missing, belong to another cluster, or be older than a record that a member has already seen. In these cases, run ' +
-        '`pgcm adopt NODE` on NODE. The command creates a new record in which only NODE may be promoted, ' +
+        "or with pgcm's own resource agent. To promote a member, pgcm needs a valid entitlement record in etcd. Use this command " +
+        'if the record is missing, belongs to another cluster, or is outdated (a member has already seen a newer one). ' +
+        'Choose the member that should be the primary (NODE), and run `pgcm adopt NODE` on that member. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
       'NODE should be the most recent primary or its synchronous standby. Commits that NODE does not have are lost.',
       'With cluster-manager = "native", run the command as the system user postgres. Standbys can continue ' +
         'to run, but make sure that no other member runs as a primary.',
       "With pgcm's own resource agent, run the command as root. All other members must be down. pgcm " +
-        'checks that the cluster manager has quorum, and that it lists these members as stopped. pgcm also checks that no ' +
+        'checks that the cluster manager has quorum, and that the cluster manager lists these members as stopped. pgcm also checks that no ' +
         'program answers on their PostgreSQL port. Start the other members once NODE is the primary. They ' +
         'will follow NODE.',
     ],
@@ -233,8 +234,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   'show-uri': {
     summary: 'print a connection URI that stays valid when the primary moves',
     about: [
-      'For clients that do not use PgBouncer. Prints a URI for libpq with all members of the cluster. libpq tries them in ' +
-        'order until it finds a member with the requested role. The current primary comes first. With --role replica, the ' +
+      'For clients that do not use PgBouncer. Prints a libpq URI that lists all members of the cluster. libpq tries them in ' +
+        'order until it finds a member with the role that you chose with --role. By default, the current primary comes first. With --role replica, the ' +
         'healthy standbys come first. The URI does not contain a password.',
     ],
     statuses: [...usual, interrupted],
@@ -256,7 +257,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
 };
 
-/** The commands that accept an argument, and the option that this argument sets. */
+/** For each command that takes a positional argument: the option in which the argument is stored. */
 export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
   join: 'via',
   adopt: 'node',

@@ -9,7 +9,7 @@ export interface Output {
   readonly isTerminal: boolean;
 }
 
-/** What every pgcm command receives when it starts. */
+/** The values that every pgcm command receives when it starts. */
 export interface CommandContext<C extends CommandName> {
   /** The options that are declared for this command. */
   readonly config: ConfigOf<C>;

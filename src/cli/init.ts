@@ -14,7 +14,9 @@ export const run: Command<'init'> = async ({ config, signal, stdout }) => {
     { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) },
     config.existing,
   );
-  stdout.write(`pgcm creates a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`);
+  stdout.write(
+    `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`,
+  );
   if (config['dry-run']) {
     showPlan(steps, stdout);
     return 0;

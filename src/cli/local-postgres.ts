@@ -34,9 +34,9 @@ export function postgresOptions(
 }
 
 /**
- * How to open the connection that changes synchronous_standby_names. This connection also takes an advisory lock. An
- * advisory lock only blocks sessions in the same database. So the connection always uses the `postgres` database, and
- * ignores the option `postgres-database`.
+ * How to open the connection that changes synchronous_standby_names. An advisory lock ensures that only one session
+ * changes this setting at a time. Such a lock works only if all sessions use the same database. So the connection
+ * always uses the `postgres` database, even if the option `postgres-database` names another one.
  */
 export function replicationOptions(
   config: Parameters<typeof postgresOptions>[0] & Pick<Config, 'replication-user' | 'replication-password'>,

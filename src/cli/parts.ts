@@ -49,8 +49,8 @@ export function etcdOptions(
 
 /**
  * Creates the etcd client.
- * @param tls the TLS certificates. Daemons pass this argument, because they reload the certificates when the files
- * change. Without this argument, the files named by the options `etcd-tls-*` are read once.
+ * @param tls the TLS certificates. By default, this function reads the files named by the options `etcd-tls-*`, but
+ * only once. So a daemon passes its own object, which reloads the files when they change.
  */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
@@ -117,8 +117,8 @@ export function bouncersOf(
     | 'pgbouncer-timeout'
   >,
 ): readonly Bouncer[] {
-  // `pgbouncerSockets` never returns undefined here. The config loader has already checked that the lists
-  // pgbouncer-socket-dir and pgbouncer-port have compatible lengths.
+  // `pgbouncerSockets` returns undefined if the lists pgbouncer-socket-dir and pgbouncer-port have incompatible
+  // lengths. That cannot happen here, because the config loader rejects such lists.
   const sockets = pgbouncerSockets(config) ?? [];
   return sockets.map(
     ({ dir, port }) =>

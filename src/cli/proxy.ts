@@ -54,8 +54,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
-    // When an etcd member fails, probe the primary at once. The member's host may be down, and the primary may run
-    // on the same host.
+    // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
+    // and the primary may be on that host too.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
@@ -108,8 +108,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 
 /**
  * The proxy chooses which etcd member to send its requests to. It chooses again periodically, and after each route
- * change. The route changes in a switchover, when clients and etcd are busy. So the proxy waits for ETCD_CHOICE_DELAY
- * before each choice.
+ * change. A route change usually means that a switchover is running, which keeps clients and etcd busy. To avoid adding
+ * load at that moment, the proxy waits for ETCD_CHOICE_DELAY before each choice.
  */
 const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
 const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;
@@ -177,8 +177,8 @@ const HANDSHAKE_TIMEOUT: Milliseconds = 1_000;
 
 /**
  * The fallback probe of the primary, used when the option probe-user is not set. It begins a login, but does not
- * complete it. The login uses the role postgres, because almost every cluster has this role. If the role does not
- * exist, PostgreSQL writes a line to its log for each probe.
+ * complete it. With a role that does not exist, each probe could add a line to PostgreSQL's log. So the login uses the
+ * role postgres, which almost every cluster has.
  */
 function handshakeProbe(config: ConfigOf<'proxy'>): HandshakeProbe {
   return new HandshakeProbe({

@@ -44,7 +44,7 @@ export const allCommands: Commands = {
 
 /**
  * Runs pgcm. This function never throws. It prints errors on stderr.
- * @param signal aborted by SIGINT, SIGTERM or SIGHUP. The abort reason is an `Interrupted` error.
+ * @param signal - The caller aborts this signal on SIGINT, SIGTERM or SIGHUP, with an `Interrupted` error as reason.
  * @returns the exit status
  */
 export async function run(
@@ -128,7 +128,7 @@ const FULL_LOG_COMMANDS: readonly CommandName[] = [
 
 /**
  * Creates the logger. The configuration file can set `log-format`, so nothing can be logged until the file has been
- * read. That is why the `configFileLoading` event is logged only after the file has been loaded.
+ * read. Even `configFileLoading`, the event that announces the loading of the file, is logged afterwards.
  */
 async function startLog(
   { config, file, warnings }: Loaded,

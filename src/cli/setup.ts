@@ -23,8 +23,9 @@ export function requireRoot(command: string): void {
 
 /**
  * Returns the name and address of this host.
- * @param towards the address of another host. If the option member-address is not set, pgcm uses the local IP address
- * from which it would connect to that host.
+ * The address comes from the option member-address. If that option is not set, pgcm uses the local IP address from
+ * which it would connect to `towards`.
+ * @param towards - The address of another host.
  */
 export async function thisHost(
   config: Pick<Config, 'member-name' | 'member-address'>,
@@ -42,7 +43,7 @@ export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEt
   return settings && { settings, open: () => openEtcd(config, silentLog) };
 }
 
-/** A log that discards everything. The installation commands already print the error of a failed step. */
+/** A log that discards everything. The installation commands need no log, because they print errors themselves. */
 export const silentLog: Log = {
   info: () => undefined,
   warn: () => undefined,

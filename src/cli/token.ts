@@ -9,8 +9,8 @@ import { newToken, requireRoot, thisHost } from './setup.js';
 
 /**
  * Creates a token for `pgcm join`. When root runs this command, it prints the complete `pgcm join` command line.
- * To create the token, the command runs itself again as the system user pgcm. The service that handles join requests
- * runs as that user, and must be able to read the token.
+ * The token must be readable by the service that handles join requests, which runs as the system user `pgcm`. So root
+ * does not create the token itself, but starts a second `pgcm token` process as that user.
  */
 export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const { app, hosts } = config;

@@ -10,8 +10,9 @@ interface Answer {
 }
 
 /**
- * The age at which `refresh` looks up a cached address again. Addresses rarely change, and with some cluster managers
- * each lookup spawns a process. Frequent lookups could slow down a switchover while clients are waiting.
+ * A cached address expires after this time, and `refresh` then looks it up again. The time is long, because addresses
+ * rarely change. Also, with some cluster managers each lookup spawns a process. So frequent lookups could slow down a
+ * switchover while clients are waiting.
  */
 const MAX_AGE: Milliseconds = 60_000;
 

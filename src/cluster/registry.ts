@@ -32,8 +32,8 @@ export function createManager(name: keyof typeof managers, given: Given): Promis
 }
 
 /**
- * Creates the adapter for Pacemaker, the default cluster manager. `pgcm adopt` calls this function in every cluster
- * that is not native.
+ * Creates the adapter for Pacemaker, the default cluster manager. `pgcm adopt` uses this adapter unless the cluster
+ * is native, because that command does not support Patroni.
  */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);

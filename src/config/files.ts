@@ -113,7 +113,7 @@ function lineOf(text: string, key: string): number {
 
 /**
  * Hashes the settings in a configuration file. Comments and the order of the options do not affect the hash. Secrets
- * are left out, because the hash is logged. An attacker could otherwise use the hash to brute-force the secrets.
+ * are left out: the hash appears in the log, and an attacker could use it to brute-force them.
  */
 export function hashOf({ table }: TomlFile): string {
   const plain = Object.entries(table)

@@ -122,8 +122,8 @@ export function secret(): Kind<string> {
 }
 
 /**
- * A duration such as `1m30s`. The parsed value is in milliseconds.
- * @param zero whether 0 is allowed; for most timeouts, 0 would be a mistake
+ * A duration such as `1m30s`. The parsed value is in milliseconds. By default, 0 is refused, because it would be a
+ * mistake for most timeouts.
  */
 export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Milliseconds> {
   const read = (value: string): Reading<Milliseconds> => {

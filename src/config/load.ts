@@ -79,8 +79,8 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   };
   problems.push(...relations.flatMap(violationsOf));
   warnings.push(...unusualSettings.flatMap(violationsOf), ...withoutEffect(origins));
-  // Read the password files last. useFiles() copies each password into its option, but the checks above must see only
-  // the options that the administrator has set.
+  // Read the password files last. useFiles() copies the content of each file into the matching password option. If it
+  // ran earlier, the checks above would assume that the administrator had set that option too.
   if (command !== undefined) {
     const found = await useFiles({ values, origins }, command, signal);
     problems.push(...found.problems);

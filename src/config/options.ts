@@ -56,8 +56,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly kind: Kind<T>;
   readonly default: T;
   /**
-   * The option to copy the value from, if the administrator did not set a value. If the other option is 0, `default`
-   * applies instead.
+   * The name of another option. If the administrator did not set this option, pgcm copies the value of the other
+   * option. Exception: if that value is 0, pgcm uses `default`.
    */
   readonly follows?: string;
   readonly commands: readonly C[];
@@ -67,7 +67,10 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly pem?: 'certificate' | 'private key';
   /** Only for a password-file option: the name of the password option that receives the file's first line. */
   readonly secretFor?: string;
-  /** Turns off the warning about a secret in a flag. Set this if pgcm itself tells users to use the flag. */
+  /**
+   * Turns off the warning that pgcm prints when a secret is given as a flag. Set this field if pgcm's own instructions
+   * tell users to give the secret as a flag.
+   */
   readonly usuallyAsFlag?: true;
   /** The reason why this option has no effect. pgcm still accepts the option. */
   readonly obsolete?: string;
@@ -224,8 +227,8 @@ export const options = {
     default: '/master',
     commands: usingEtcd,
     explain:
-      'The key in etcd that holds the IP address of the primary. The switchover lock, which allows only ' +
-      'one switchover at a time, is stored under the prefix KEY/.',
+      'The key in etcd that holds the IP address of the primary. This key plus a slash (/master/ by ' +
+      'default) is also the prefix of the lock that prevents concurrent switchovers.',
   }),
   'route-allow': option({
     kind: list(network(), { distinct: true, empty: 'allowed' }),
@@ -316,13 +319,13 @@ export const options = {
     default: 16 * 1_024 ** 2,
     commands: [...daemons, 'show-uri'],
     explain:
-      'The maximum lag of a standby that serves read-only clients. The lag is the WAL that the standby ' +
-      'has not flushed yet. In configuration templates, the variable Replicas lists the standbys within ' +
-      'this limit. A standby that exceeds the limit is removed from Replicas until its lag drops to half ' +
-      'of the limit. For Replicas, a lag below 1 MB counts as 0, and a larger lag is rounded up to a ' +
-      'power of two. pgcm supervise also uses this limit in its HTTP health checks for standbys. These ' +
-      'checks measure the replay lag, not the flush lag. To override the limit for one health check, add ' +
-      '?lag= to its URL.',
+      'The maximum lag of a standby that serves read-only clients. The lag is the WAL that the standby has ' +
+      'not flushed yet. In configuration templates, the variable Replicas lists the standbys within this ' +
+      'limit. A standby that exceeds the limit is removed from Replicas until its lag drops to half of the ' +
+      'limit. pgcm rounds the lag before it decides which standbys are in Replicas. A lag below 1 MB ' +
+      'becomes 0, and a larger lag is rounded up to a power of two. pgcm supervise also uses this limit in ' +
+      'its HTTP health checks for standbys. These checks measure the replay lag, not the flush lag. To ' +
+      'override the limit for one health check, add ?lag= to its URL.',
   }),
   'replica-fallback': option({
     kind: choice('none', 'primary'),
@@ -432,7 +435,7 @@ export const options = {
     explain:
       'Where health checks and metrics are served over HTTP, without authentication. The value "off" ' +
       'disables health checks and metrics. If you give no port, pgcm supervise uses 8632 and pgcm proxy ' +
-      'uses 8633. The two daemons can therefore share one configuration file.',
+      'uses 8633. So leave out the port if both daemons read the same configuration file.',
   }),
 
   // The cluster manager and PostgreSQL
@@ -504,8 +507,9 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long a primary keeps running when etcd does not answer. ' +
-      'Meanwhile, its clients might read stale data. After this time, pgcm stops the primary if any ' +
-      'promotable standby is not streaming from it. That standby might already be the new primary.',
+      'Without etcd, pgcm cannot tell whether a standby has been promoted. If one has, clients of the old ' +
+      'primary read stale data. So after this time, pgcm stops the primary, unless every promotable ' +
+      'standby still streams from it.',
   }),
   'patroni-urls': option({
     kind: list(patroniUrl(), { distinct: true, empty: 'allowed' }),
@@ -669,9 +673,9 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only if pgcm runs PostgreSQL: the number of standbys that must confirm each commit. If fewer ' +
-      'standbys are available, commits wait only for the available standbys. These synchronous standbys ' +
-      'have every acknowledged commit, so pgcm may promote them. If one of them fails, another standby ' +
-      'takes its place.',
+      'standbys are available, commits wait only for the available standbys. The standbys that confirm ' +
+      'commits have every acknowledged commit, so pgcm may promote them. If one of them fails, another ' +
+      'standby takes its place.',
   }),
   'sync-mode': option({
     kind: choice('async', 'strict'),
@@ -689,8 +693,8 @@ export const options = {
     explain:
       'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
       'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
-      'reports. pgcm supervise then only reads pg_control from the directory, to check whether an old ' +
-      'primary can rejoin as a standby.',
+      'reports. In that case, pgcm supervise uses the directory for one purpose only: it reads pg_control ' +
+      'to check whether an old primary can rejoin as a standby.',
   }),
   'postgres-bin-dir': option({
     kind: path('allowed'),
@@ -741,8 +745,9 @@ export const options = {
     commands: native,
     explain:
       'The path of postgresql.conf, if this file is outside of the data directory. If not set, PostgreSQL ' +
-      'uses the postgresql.conf in the data directory. pg_basebackup and pg_rewind overwrite the files in ' +
-      'that directory, so pgcm saves postgresql.conf first and restores it afterwards.',
+      'uses the postgresql.conf in the data directory. pg_basebackup and pg_rewind would overwrite a ' +
+      'postgresql.conf in the data directory, so pgcm saves the file before it runs these tools, and ' +
+      'restores it afterwards.',
   }),
   'postgres-log-file': option({
     kind: path('allowed'),
@@ -790,18 +795,18 @@ export const options = {
     commands: ['cluster-config'],
     explain:
       'Allows pgcm to rebuild a member that pg_rewind cannot repair. A rebuild replaces the data of the ' +
-      'member with a copy from the primary. Without this option, the member does not start, and the log ' +
-      'shows the command that allows the rebuild.',
+      'member with a copy from the primary. Without this option, such a member does not start. The log ' +
+      'then shows a command that you can run to allow the rebuild.',
   }),
   'agent-start-timeout': option({
     kind: duration(),
     default: 120_000,
     commands: ['cluster-config'],
     explain:
-      'How long Pacemaker waits for the start action of the resource agent. Even with a longer timeout, ' +
-      'the start action returns after at most 20 s. The member may then still be copying data from the ' +
-      'primary. Pacemaker does not promote a member while a start action is running. If there is no ' +
-      'primary, a slow start therefore keeps clients waiting.',
+      'How long Pacemaker waits for the start action of the resource agent. The start action itself waits ' +
+      'at most 20 s for PostgreSQL, however high you set this option. Then the action returns, even if the ' +
+      'member is still copying data from the primary. Pacemaker does not promote a member while a start ' +
+      'action is running. If there is no primary, a slow start therefore keeps clients waiting.',
   }),
   'no-fencing': option({
     kind: boolean(),
@@ -835,10 +840,11 @@ export const options = {
     default: '',
     commands: ['proxy'],
     explain:
-      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy ' +
-      'only begins a login, and does not complete it. Then the proxy cannot tell whether the primary ' +
-      'accepts writes. So if pgcm failover dies during a pause, clients wait until pause-expiry has ' +
-      'elapsed. With probe-user, the proxy can end such a pause earlier, once the primary accepts writes.',
+      'The user with which the proxy checks whether the primary accepts writes. If not set, the proxy only ' +
+      'begins a login, and does not complete it. Then the proxy cannot tell whether the primary accepts ' +
+      'writes. This matters if pgcm failover dies while clients are paused. With probe-user, the proxy can ' +
+      'end the pause once the primary accepts writes. Without probe-user, clients wait until pause-expiry ' +
+      'has elapsed.',
   }),
   'probe-database': option({
     kind: text({ empty: 'refused' }),
@@ -871,9 +877,9 @@ export const options = {
     commands: ['proxy'],
     explain:
       'Keeps the connection of probe-user open between checks, so that the proxy notices immediately when ' +
-      'the primary dies. A client that loses its connection in the crash can then reconnect and wait in ' +
-      'PgBouncer, instead of getting another error. The open connection of each proxy counts towards ' +
-      'max_connections on the primary.',
+      'the primary dies. The proxy then makes clients wait at once. So a client that reconnects after the ' +
+      'crash waits in PgBouncer, instead of getting a second error. The open connection of each proxy ' +
+      'counts towards max_connections on the primary.',
   }),
   'hold-timeout': option({
     kind: durationOr('auto'),
@@ -881,11 +887,10 @@ export const options = {
     commands: ['proxy'],
     explain:
       'How long clients wait, instead of getting errors, when the primary is lost. The wait ends as soon ' +
-      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, ' +
-      'clients get errors from PgBouncer. With 0, clients never wait. With "auto", the timeout is the ' +
-      'time that the cluster manager needs to replace a lost primary. With Patroni, this time is the ' +
-      'Patroni setting ttl plus 15s. If pgcm does not know how long the cluster manager needs, "auto" ' +
-      'means 30s.',
+      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, clients ' +
+      'get errors from PgBouncer. With 0, clients never wait. With "auto", the timeout is the time that ' +
+      'the cluster manager needs to replace a lost primary. With Patroni, this time is 15s longer than the ' +
+      'ttl setting of Patroni. If pgcm does not know how long the cluster manager needs, "auto" means 30s.',
   }),
   'destroy-sockets': option({
     kind: boolean(),
@@ -896,8 +901,8 @@ export const options = {
       'row, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
       'connections from this host to probe-port on the lost primary. This works only if the proxy has the ' +
       'capability CAP_NET_ADMIN, and PgBouncer connects to probe-port. Otherwise, statements hang until ' +
-      'the tcp_* timeouts in the PgBouncer template expire. With the template that comes with pgcm, they ' +
-      'expire after 3 seconds.',
+      'the tcp_* timeouts in the PgBouncer template expire. With the template that comes with pgcm, these ' +
+      'timeouts expire after 3 seconds.',
   }),
 
   // Commands for administrators
@@ -908,7 +913,7 @@ export const options = {
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
       'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
-      'switchover can then pause the PgBouncer on that node only if the node runs pgcm proxy. With ' +
+      'switchover also cannot pause the PgBouncer on an unlisted node, unless pgcm proxy runs there. With ' +
       'cluster-manager = "native", you need not set this option, because pgcm uses the list of members in ' +
       'etcd.',
   }),
@@ -942,8 +947,8 @@ export const options = {
     commands: ['failover'],
     explain:
       'The longest time that a switchover can keep clients paused. After this time, the pause ends, even ' +
-      'if the failover command has died. If there is still no new primary, statements fail. Keep the ' +
-      "value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
+      'if the failover command has died. If the pause ends before there is a new primary, statements fail. ' +
+      "Keep the value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
       'Otherwise, clients can get errors before the pause ends. The value 0 removes the limit, and is ' +
       'accepted only together with allow-endless-pause.',
   }),
@@ -996,8 +1001,8 @@ export const options = {
     default: false,
     commands: ['failover'],
     explain:
-      'Skips restarting the old primary as a standby. With ocf:heartbeat:pgsql, the old primary stays ' +
-      'down until an administrator starts it.',
+      'Skips restarting the old primary as a standby. If you use the stock Pacemaker agent ' +
+      '(ocf:heartbeat:pgsql), the old primary then stays down until an administrator starts it.',
   }),
   to: option({
     kind: text({ empty: 'allowed' }, 'NODE'),
@@ -1029,9 +1034,10 @@ export const options = {
     default: 0,
     commands: ['failover'],
     explain:
-      'Terminates every transaction on the primary that has been open for longer than this time. ' +
-      'Otherwise, the pause would have to wait for these transactions. pgcm logs each terminated ' +
-      'transaction, and the affected client gets an error. With 0, pgcm terminates no transaction.',
+      'Terminates every transaction on the primary that has been open for longer than this time. Such ' +
+      'transactions delay a switchover, because PgBouncer can pause only after they have ended. pgcm logs ' +
+      'each terminated transaction, and the affected client gets an error. With 0, pgcm terminates no ' +
+      'transaction.',
   }),
   'max-lag': option({
     kind: size(),
@@ -1063,8 +1069,8 @@ export const options = {
     explain:
       'Whether the URI connects to the primary or to a standby (replica). If no standby answers, ' +
       'connections with a replica URI fail by default. With replica-fallback = "primary", these ' +
-      'connections go to the primary instead. The URI contains the parameter target_session_attrs, which ' +
-      'tells libpq what kind of member to choose.',
+      'connections go to the primary instead. The URI lists all members, and its parameter ' +
+      'target_session_attrs tells libpq whether to choose the primary or a standby.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),
@@ -1102,7 +1108,8 @@ export const options = {
       'clients stay paused while pgcm waits for the answer.',
   }),
 
-  // This must be the last option. In a TOML file, all keys after an [[output]] header belong to that block.
+  // This must be the last option, because show-config prints the options in this order, as TOML. In TOML, any option
+  // after an [[output]] header would become part of that [[output]] block.
   output: option({
     kind: outputBlocks(),
     default: [],
@@ -1124,7 +1131,7 @@ type CommandsOf<O> = O extends { readonly commands: readonly (infer C)[] } ? C :
 /** The values of all options. Durations are in milliseconds. An empty string means "not set". */
 export type Config = { readonly [K in OptionName]: ValueOf<(typeof options)[K]> };
 
-/** The options that a command may read. Each of these options lists the command under `commands`. */
+/** The options that the command `C` may read: those whose `commands` field contains `C`. */
 export type ConfigOf<C extends CommandName> = Pick<
   Config,
   { [K in OptionName]: C extends CommandsOf<(typeof options)[K]> ? K : never }[OptionName]

@@ -51,14 +51,14 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   reload: field(
     command('optional'),
     'A command that tells the program (for example HAProxy) to reload the file. Write the command as ["program", "argument"]. The command ' +
-      'must exit when it is done. pgcm retries it until it succeeds.',
+      'must exit when it is done. If the command fails, pgcm retries until it succeeds.',
     { value: [] },
   ),
   timeout: field(
     duration(),
     'The timeout for the "check" command and for the "reload" command. After this time, pgcm kills the command and tries again ' +
-      'later. Until a retry succeeds, the program that uses this file does not send its clients to the new primary. Other clients are ' +
-      'not affected.',
+      'later. Until a retry succeeds, the program that uses this file does not send its clients to the new primary. The clients of ' +
+      'PgBouncer and of other programs are not affected.',
     { value: 10_000 },
   ),
 };
@@ -190,7 +190,7 @@ function octal(): Kind<number | undefined> {
     ...base,
     read: (value) => read(base.read(value)),
     readToml: (value) =>
-      // TOML does not allow 0640, and reads 640 as a decimal number.
+      // Require quotes. Without them, 0640 is invalid TOML, and 640 is decimal instead of octal.
       typeof value === 'number'
         ? wrong('write the number between quotes: "0640"')
         : read(base.readToml(value)),

@@ -3,13 +3,14 @@ import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
 
 /**
- * A consistency check on the options listed in `between`. The check is skipped if the current command does not use one
- * of these options, or if one of them has an invalid value.
+ * A consistency check on the options listed in `between`. The check runs only if the current command uses all of these
+ * options, and each of them has a valid value.
  */
 interface Relation {
   readonly between: readonly OptionName[];
   /**
-   * If true, `pgcm show-config` skips this check. That command must work even if, say, a password is missing.
+   * If true, `pgcm show-config` skips this check. That command only prints the configuration, so it must work even if,
+   * say, a password is missing.
    */
   readonly onlyToRun?: boolean;
   /** @returns the problem, if there is one */
@@ -27,7 +28,8 @@ const needs = (given: OptionName, ...others: readonly OptionName[]): Relation =>
 
 /** The choices for protecting the failover API. An error message shows them, ready to copy into the config file. */
 const protections = `
-    # 1. a token file: fill it with openssl rand -hex 32, and copy it to every host that runs Postgres or pgcm failover
+    # 1. a token file: create it with: openssl rand -hex 32 > /etc/pgcm/api-token
+    #    then copy the file to every host that runs Postgres or pgcm failover
     api-token-file = "/etc/pgcm/api-token"
     # 2. or certificates
     api-tls-ca = "/etc/pgcm/ca.crt"
@@ -105,7 +107,7 @@ export const relations: readonly Relation[] = [
       const same = config.output.find((output) => output.file === file);
       return (
         same &&
-        `the [[output]] block ${same.name} must not write ${file}: the option pgbouncer-config-file names the same file`
+        `the [[output]] block ${same.name} must not write ${file}, because this is PgBouncer's config file (option pgbouncer-config-file)`
       );
     },
   },
@@ -196,7 +198,7 @@ function sentInClearText(
     check: (config) => {
       const exposed = config[urls].filter(isExposed);
       return config[user] !== '' && exposed.length > 0
-        ? `${user}: the password is sent in clear text to ${exposed.join(', ')}: use https:// and ${remedy}`
+        ? `${user}: the password is sent in clear text to ${exposed.join(', ')}: use https://, and set ${remedy}`
         : undefined;
     },
   };

@@ -13,7 +13,7 @@ const COMMENT_WIDTH = 98;
  * - config-file;
  * - obsolete options that are not set;
  * - unset options whose default is the value of another option. For example, promote-timeout defaults to
- *   pause-expiry. If the file set promote-timeout, it would no longer follow a change of pause-expiry.
+ *   pause-expiry. An active line would pin promote-timeout to its current value, even if pause-expiry changes later.
  */
 export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins'>): string {
   return optionNames

@@ -40,7 +40,7 @@ export type Flags = ReadonlyMap<OptionName, readonly string[]>;
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** @param command the running command. For show-config, pass undefined: it accepts the flags of all commands. */
+/** `command` is the command that is running. Pass undefined for show-config, which accepts every command's flags. */
 export function fromFlags(flags: Flags, command: CommandName | undefined): Source {
   const candidates: Candidate[] = [];
   const problems: string[] = [];
@@ -81,7 +81,7 @@ export function fromEnvironment(env: Environment): Source {
     const meant = similarOption(unknown);
     // Other programs set PGCM_ variables, too. For example, container platforms set PGCM_PORT for a service called
     // pgcm. So most unknown variables only cause a warning. But a name that resembles an option is probably a typo.
-    // pgcm treats a typo as an error. Otherwise, it would start without a setting that the administrator wanted.
+    // A typo is an error. Otherwise, pgcm would start without a setting that the administrator wanted.
     if (meant === undefined)
       warnings.push(`${unknown}: pgcm has no such option; this variable has no effect`);
     else problems.push(`${unknown}: pgcm has no such option${didYouMean(variableName(meant))}`);

@@ -8,7 +8,8 @@ const MAX_LENGTH = 45;
 
 /**
  * Parses an IP address received from another program, for example the primary's address in etcd. pgcm writes the result
- * to configuration files. So the text must be a single address that a client can connect to, and nothing else.
+ * to configuration files. Any extra text could inject settings there. So this function accepts only a single address
+ * that a client can connect to.
  *
  * @throws PgcmError `bad-address`
  */
@@ -27,8 +28,8 @@ export function isLoopback(hostPort: string): boolean {
 
 /**
  * Whether a connection from `address` comes from the host with the address `expected`. All loopback addresses count as
- * the same host. Test clusters on one machine need this rule, because the kernel may pick any loopback address as a
- * connection's source.
+ * the same host. This rule is for test clusters whose members are on one machine, each with its own loopback address.
+ * The kernel may give a member's connection a different loopback address as its source.
  */
 export function isSameHost(address: string | undefined, expected: string): boolean {
   const isLocal = (one: string | undefined): boolean => one?.startsWith('127.') === true || one === '::1';

@@ -31,8 +31,8 @@ export interface BouncerConfig {
 
   /**
    * The databases that a switchover must pause, because they point to the primary. A database that normally points to
-   * the standbys is included only while it points to the primary, for example because no standby is healthy. The value
-   * is `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
+   * the standbys can fall back to the primary, for example if no standby is healthy. During that time, it is included.
+   * The value is `all` if the entry `*` points to the primary, or if pgcm does not know the entries of the file.
    */
   readonly follows: PauseScope;
 

@@ -24,7 +24,7 @@ export interface Member {
   readonly unclean: boolean;
   /** Bytes of WAL that a standby has not received yet. Undefined if the cluster manager does not report it. */
   readonly lag?: number | undefined;
-  /** Why the cluster manager never promotes this member. Undefined if it can be promoted. */
+  /** The reason why the cluster manager never promotes this member. Undefined if the member can be promoted. */
   readonly barred?: string | undefined;
 }
 
@@ -44,8 +44,8 @@ export interface Topology {
    */
   readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
   /**
-   * If true, a switchover may also go to an asynchronous standby. `ClusterManager.switchover` first waits until this
-   * standby has all WAL. So no commit is lost, provided that the clients stay paused.
+   * If true, the target of a switchover may be an asynchronous standby. `ClusterManager.switchover` then waits for the
+   * target to catch up before it requests the move. So no commit is lost, provided that the clients stay paused.
    */
   readonly asyncTargets?: boolean | undefined;
   /**
@@ -72,7 +72,7 @@ export interface ClusterView {
 
 /** The result of an attempt to read a ClusterView. A failure is reported as `failed`, never as an empty view. */
 export type ViewAttempt = {
-  /** When the attempt began, on the monotonic clock. Changes after this time might be missing from the view. */
+  /** The start time of the attempt, on the monotonic clock. Later changes might be missing from the view. */
   readonly began: Milliseconds;
 } & (
   | { readonly kind: 'seen'; readonly view: ClusterView }
@@ -80,9 +80,9 @@ export type ViewAttempt = {
 );
 
 /**
- * What pgcm expects to happen next. These hints matter only to a ClusterManager that polls. Such a manager can poll
- * less often during a promotion, to leave more CPU time for PostgreSQL. It can also poll more often while clients wait
- * for the new primary.
+ * A hint tells a ClusterManager what pgcm expects to happen next. Hints matter only to a ClusterManager that polls.
+ * Such a manager can poll less often during a promotion, to leave more CPU time for PostgreSQL. It can also poll more
+ * often while clients wait for the new primary.
  */
 export type ClusterHint =
   /**
@@ -133,16 +133,16 @@ export interface ClusterManager {
 
   /**
    * Requests that `member` becomes the primary. Returns when the request is accepted, not when the move is done. The
-   * cluster manager stores the request, so this process does not have to remember it. If nobody withdraws the request,
-   * it expires. It is safe to retry the request, even from another host.
+   * request is stored in the cluster manager, not in this process. If nobody withdraws the request, it expires. It is
+   * safe to retry the request, even from another host.
    */
   switchover(member: string, id: string, signal: AbortSignal): Promise<void>;
 
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
    * that an administrator made by hand are left alone. The cluster manager may be unable to withdraw the request, or
-   * may already be acting on it. In both cases, this method waits. It returns when there is no more risk that the
-   * request shuts down the primary.
+   * may already be acting on it. In both cases, the request might still shut down the primary. This method waits until
+   * that risk is over.
    * @returns the ids of the switchovers whose request was found
    */
   cancelSwitchover(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
@@ -174,7 +174,7 @@ export interface BuiltInManager {
   /** Manages PostgreSQL on this host until the signal is aborted. The abort does not stop PostgreSQL. */
   readonly service: { readonly name: string; run(signal: AbortSignal): Promise<void> };
 
-  /** Calls the listener each time this manager has promoted PostgreSQL. Clients are waiting at that moment. */
+  /** Calls the listener right after each promotion by this manager, so that waiting clients can continue sooner. */
   onPromotion(listener: () => void): void;
 
   /** Returns the newest version of the entitlement record that any reachable member has seen. */
@@ -202,13 +202,13 @@ export interface RemoteMembers {
   probe(member: string, signal: AbortSignal): Promise<Probe>;
 
   /**
-   * What the cluster manager reports about the PostgreSQL of this member.
+   * Returns the cluster manager's information about PostgreSQL on this member.
    * @throws the same errors as `ClusterManager.look()`
    */
   inspect(member: string, signal: AbortSignal): Promise<RemotePostgres>;
 }
 
-/** What pgcm can find out about a PostgreSQL server without logging in to this server. */
+/** The facts that pgcm can learn about a PostgreSQL server without logging in to it. */
 export interface RemotePostgres extends Omit<PostgresInspection, 'transactions'> {
   readonly port: number;
 }

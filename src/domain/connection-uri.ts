@@ -11,7 +11,7 @@ export interface UriOptions {
   readonly database: string;
 }
 
-/** libpq's connect_timeout, in seconds. Without it, libpq can wait for minutes before it skips a host that is down. */
+/** libpq's connect_timeout, in seconds. By default, libpq can wait for minutes on a host that is down. */
 const CONNECT_TIMEOUT = 3;
 
 /**

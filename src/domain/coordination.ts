@@ -6,7 +6,7 @@ import type { Address } from './address.js';
  */
 export interface ListedMember {
   readonly name: string;
-  /** A random ID that identifies the host, even if another host has the same `member-name` option. */
+  /** The random ID of the host. pgcm uses it to detect two hosts that have the same `member-name`. */
   readonly host: string;
   /** Where clients and other members reach PostgreSQL. */
   readonly address: Address;
@@ -23,7 +23,10 @@ export interface MemberReport {
   readonly name: string;
   /** The state as shown by `pgcm status`: standby, primary, stopped, ... */
   readonly state: string;
-  /** The timeline on which this member is the primary. It is 0 if the member is not a primary, or if its disk hangs. */
+  /**
+   * The timeline on which this member is the primary, or 0 if it is not a primary. A primary whose disk hangs also
+   * reports 0, so that the other members no longer treat it as a working primary.
+   */
   readonly primaryOf: number;
   /** Whether this member is a standby that receives WAL. */
   readonly streams: boolean;

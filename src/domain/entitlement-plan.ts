@@ -15,15 +15,15 @@ export interface Situation {
   /** How many standbys should be entitled. */
   readonly wanted: number;
   /**
-   * What happens while no standby is entitled. If true, commits block. If false, the primary commits without waiting
-   * for a standby.
+   * If true, commits block while no standby is entitled. If false, the primary then commits without waiting for a
+   * standby.
    */
   readonly strict: boolean;
 }
 
 /**
- * The next change to the entitlement record, which lists in etcd the members that may be promoted. At every moment,
- * each member in the record must have all acknowledged commits. So each kind of plan has a fixed order of steps:
+ * The next change to the entitlement record (the list of entitled members in etcd). At every moment, each member in the
+ * record must have all acknowledged commits. So each kind of plan has a fixed order of steps:
  *
  *     keep    Changes nothing.
  *     shrink  Removes standbys, first from the record, and then from synchronous_standby_names.
@@ -31,7 +31,10 @@ export interface Situation {
  *             1. Make all commits wait.
  *             2. Prove that the new standbys have every commit.
  *             3. Add the new standbys to the record, and then to synchronous_standby_names.
- *     settle  Corrects synchronous_standby_names if it does not match the record. Writes the record again first.
+ *     settle  Corrects synchronous_standby_names if it does not match the record:
+ *             1. Write the record again, with the same members. If an earlier write is still on its way to etcd, that
+ *                write will now fail its compare-and-swap.
+ *             2. Set synchronous_standby_names.
  *
  * The `standbys` field lists the standbys that will be entitled after the change.
  */

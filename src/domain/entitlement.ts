@@ -15,9 +15,9 @@ export interface Entitlement {
   /** The last member that completed a promotion, and its timeline. */
   readonly primary: string;
   readonly timeline: number;
-  /** The member that is being promoted, and its new timeline. This is undefined unless a promotion is in progress. */
+  /** The member that is being promoted, and its new timeline. Set only while a promotion is in progress. */
   readonly claim: Claim | undefined;
-  /** The entitled members including the primary, each with the WAL position at which it was added. */
+  /** Maps each entitled member to the WAL position at which it became entitled. The primary is included. */
   readonly entitled: ReadonlyMap<string, bigint>;
   /** The highest timeline that any member has reserved for its promotion. No timeline is used twice. */
   readonly highest: number;
@@ -29,8 +29,8 @@ export interface Claim {
 }
 
 /**
- * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_LIFETIME ms to finish the
- * promotion and write its name to the record's `primary` field. Meanwhile, other members avoid changing the record,
+ * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_LIFETIME ms to finish
+ * the promotion and write its name to the record's `primary` field. Meanwhile, other members avoid changing the record,
  * because a change could make the promotion fail.
  */
 export const CLAIM_LIFETIME: Milliseconds = 2_000;
@@ -83,8 +83,9 @@ export function requireRecord(reading: EntitlementReading): Extract<EntitlementR
 
 /**
  * The result of a write. `in-doubt` means that etcd may have applied the write, or may still apply it later. So even if
- * a read still shows the old record, the write may yet succeed. But once another write has changed the record's
- * revision, etcd can no longer apply the in-doubt write.
+ * a read still shows the old record, the write may yet succeed. etcd applies a write only if the record still has the
+ * revision that the writer expected. So once another write has changed the revision, the in-doubt write can no longer
+ * be applied.
  */
 export type EntitlementOutcome =
   | { readonly kind: 'made'; readonly revision: Revision }
@@ -100,7 +101,7 @@ export interface EntitlementStore {
 
   /**
    * Writes the record if it still has the expected revision. Pass 0n if no record is expected to exist.
-   * @param request the id of a request to move the primary. If that request was withdrawn, the write is refused.
+   * `request` is the id of a request to move the primary. If that request was withdrawn, the write is refused.
    * @throws PgcmError with the code `unavailable` or `aborted`. In both cases, the write was not applied and never will
    * be.
    */
@@ -112,9 +113,11 @@ export interface EntitlementStore {
   ): Promise<EntitlementOutcome>;
 
   /**
-   * Like `write`, but for `pgcm adopt`, with which an administrator chooses the primary. Also deletes the topology (the
-   * published state of all members) from etcd. The old topology may show a timeline that the new primary never had.
-   * If that timeline were higher than the new primary's, pgcm would refuse to publish the new topology.
+   * Writes the record when an administrator chooses the primary with `pgcm adopt`. Works like `write`, but also deletes
+   * the topology (the published state of all members) from etcd.
+   *
+   * pgcm refuses to publish a topology if the cluster's previous topology has a higher timeline. The chosen primary may
+   * be on a lower timeline, so the previous topology has to be deleted.
    */
   adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome>;
 }
@@ -126,7 +129,7 @@ export function withEntitled(record: Entitlement, entitled: ReadonlyMap<string, 
   return { ...record, counter: record.counter + 1, claim: undefined, entitled };
 }
 
-/** The name of the replication slot of a standby. Each standby needs its own slot. */
+/** Returns the name of the replication slot that `member` uses as a standby. */
 export function slotOf(member: string): string {
   return member.toLowerCase().replace(/[^a-z0-9_]/g, '_');
 }

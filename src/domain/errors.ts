@@ -63,8 +63,8 @@ export function describeError(error: unknown): string {
 
 function errorText(error: Error): string {
   if (error.message !== '') return error.message;
-  // If a host name has several addresses and connecting fails, Node throws an AggregateError that has no message of its
-  // own.
+  // If a host name has several addresses and connecting fails, Node.js throws an AggregateError with an empty message.
+  // Use the messages of the errors that it contains.
   const all: readonly unknown[] = error instanceof AggregateError ? error.errors : [];
   const texts = all.map((one) => (one instanceof Error ? one.message : printable(one)));
   return [...new Set(texts)].join(', ') || error.name;

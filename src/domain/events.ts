@@ -1,9 +1,8 @@
 /**
  * The names of all events in the log. They must not change, because administrators filter logs by them.
  *
- * Some event names, such as the value of `clusterManagerError`, mention one specific cluster manager. If your cluster
- * has a different manager, the function managerLog() substitutes its name. For example, a native cluster logs the event
- * `clusterManagerError` as `native.error`.
+ * Some event names below contain the name of a cluster manager. The function managerLog() replaces that part with the
+ * name of the manager in use. For example, a native cluster logs 'pacemaker.error' as 'native.error'.
  */
 export const events = {
   configFileLoading: 'config_file.loading',

@@ -69,7 +69,10 @@ export interface Obstacle {
   readonly text: string;
   /** Which command to run, or what to wait for. */
   readonly wayOut: string;
-  /** How serious the obstacle is (see Finding.weight). An obstacle without a weight always blocks a switchover. */
+  /**
+   * An `overridable` obstacle blocks a switchover unless --force is given. A `notice` is only for information. If
+   * `weight` is undefined, the obstacle always blocks a switchover.
+   */
   readonly weight?: 'overridable' | 'notice' | undefined;
 }
 
@@ -77,8 +80,8 @@ export interface ManagerInspection {
   readonly topology: Topology;
   readonly obstacles: readonly Obstacle[];
   /**
-   * A switchover stores its move request in the cluster manager. These are the ids of the switchovers whose requests
-   * are still there. See ClusterManager.leftovers.
+   * Each switchover stores a request to move the primary in the cluster manager. This field lists the id of each
+   * switchover whose request is still stored. See ClusterManager.leftovers.
    */
   readonly moves: readonly string[];
 }
@@ -98,8 +101,8 @@ export interface NodeInspection {
   /** The name of the node in the cluster manager. */
   readonly node: string;
   /**
-   * The members on other hosts that this `pgcm supervise` is responsible for. Undefined if it is responsible only for
-   * its own host.
+   * In some setups, `pgcm supervise` can also handle requests for members on other hosts. This field lists those
+   * members. It is undefined if `pgcm supervise` handles only its own host.
    */
   readonly members?: readonly string[] | undefined;
   /** The id of the `pgcm proxy` on this node. Empty if no proxy answers. */

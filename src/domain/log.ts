@@ -17,8 +17,8 @@ export interface Log {
 const [DEFAULT_MANAGER_NAME = ''] = events.clusterManagerError.split('.');
 
 /**
- * Returns a log that puts the name of the current cluster manager into event names. For example, a native cluster logs
- * the event `clusterManagerError` as `native.error`.
+ * Some event names contain the name of the default cluster manager. Returns a log that uses the name of the current
+ * cluster manager instead. For example, a native cluster logs `events.clusterManagerError` as `native.error`.
  */
 export function managerLog(log: Log, manager: () => string | undefined): Log {
   const named = (event: EventName): EventName =>

@@ -6,7 +6,7 @@ import type { Revision } from './route.js';
  * switchover could hang, lose its lock, and later wake up and disturb the next switchover.
  */
 export interface Mandate {
-  /** The id of the switchover, a UUID. pgcm may also use it to name objects in the cluster manager. */
+  /** The id of the switchover, a UUID. The cluster manager may store it with the request to move the primary. */
   readonly switchover: string;
   /** The etcd revision at which the lock's key was created. */
   readonly lockRevision: Revision;

@@ -12,7 +12,7 @@ export interface OutputSettings {
   readonly mode: number | undefined;
   /**
    * The command line that validates a newly generated file. It runs before the old file is replaced. `{file}` stands
-   * for the path of the new file. If the list is empty, the check is skipped.
+   * for the path of the new file. If the command line is empty, the check is skipped.
    */
   readonly check: readonly string[];
   /**
@@ -48,8 +48,8 @@ export interface AppliedOutput {
   /** True if `apply` reloaded the program that reads the file. */
   readonly reloaded: boolean;
   /**
-   * Why the template is invalid, or undefined if it is valid. While the template is invalid, pgcm uses its last valid
-   * version.
+   * Why the template is invalid, or undefined if it is valid. While it is invalid, pgcm keeps using the last valid
+   * template.
    */
   readonly staleTemplate: string | undefined;
 }

@@ -2,12 +2,15 @@ import type { PublishedTopology } from './switchover.js';
 
 /**
  * Checks whether `next` may replace the topology (the state of all members) that is published in etcd. Returns the
- * reason for a refusal, or undefined if `next` may be published. This check keeps a stalled process from overwriting a
- * newer topology.
+ * reason for a refusal, or undefined if `next` may be published. Without this check, a process that wakes up after a
+ * stall could overwrite a newer topology with its outdated one.
  *
- * The high bits of a system identifier are the time at which initdb ran. So a larger identifier belongs to a newer
- * cluster. Within one cluster, the higher timeline is newer. A timeline has only one primary. So `next` is refused if
- * the two topologies have the same timeline but show different running primaries.
+ * `next` is refused in three cases:
+ * - It belongs to an older cluster. An older cluster has a smaller system identifier, because the high bits of the
+ *   identifier are the time at which initdb ran.
+ * - It belongs to the same cluster, but has a lower timeline.
+ * - It has the same cluster and timeline, but the two topologies show different running primaries. A timeline can have
+ *   only one primary.
  */
 export function refusalToPublish(
   next: PublishedTopology,

@@ -1,11 +1,14 @@
 import type { PublishedMember, PublishedTopology } from './switchover.js';
 import type { Milliseconds } from './time.js';
 
-/** Whether read-only clients may be sent to a standby, as last decided by `nextHealth`. */
+/** The latest decision of `nextHealth` about one standby. Only a healthy standby may serve read-only clients. */
 export interface StandbyHealth {
   readonly address: string;
   readonly healthy: boolean;
-  /** When this standby became silent (see SILENCE_ALLOWED), or undefined if it is not silent. */
+  /**
+   * The time at which this standby became silent, or undefined if it is not silent. A silent standby is up, but its lag
+   * and sync state are unknown.
+   */
   readonly silentSince: Milliseconds | undefined;
 }
 

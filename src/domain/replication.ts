@@ -14,7 +14,7 @@ export interface PrimaryIdentity {
 /** The connection of a standby, from pg_stat_replication. */
 export interface Walsender {
   readonly pid: number;
-  /** When the walsender was started. Together with the pid, it identifies the walsender. */
+  /** The start time of the walsender. Together with the pid, it identifies the walsender. */
   readonly started: string;
   /** application_name. Normally the name of the standby in the cluster manager. */
   readonly name: string;
@@ -86,7 +86,7 @@ export interface ReplicationSession {
    * pick it up slightly later.
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;
-  /** Which of these backends are waiting for synchronous replication. */
+  /** Returns those of `pids` whose backends are waiting for synchronous replication. */
   waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>>;
   /**
    * Writes and flushes a WAL record without waiting for standbys. This makes each streaming standby report its WAL

@@ -21,8 +21,8 @@ export interface ViewedMember {
 /** All values that templates can use. */
 export interface RouteView {
   /**
-   * The address of the primary, from the route key in etcd. Templates get this address even if the member list in etcd
-   * shows a different primary.
+   * The address of the primary, from the route key in etcd. etcd also has a list of the members and their roles. If
+   * that list shows a different primary, templates still get the address from the route key.
    */
   readonly host: Address;
   readonly sync: ViewedMember | undefined;
@@ -46,7 +46,7 @@ export interface RouteView {
   readonly refused: readonly string[];
 }
 
-/** Where read-only clients are sent while no standby is healthy. */
+/** The destination for read-only clients while no standby is healthy. */
 export type ReplicaFallback = 'none' | 'primary';
 
 /** Matches names that are valid both as an HAProxy server name and as a host name. */
@@ -103,8 +103,8 @@ function viewed(member: PublishedMember, host: Address, health: ReplicaHealth): 
   }
   const address = parseAddress(member.address);
   const isPrimary = address === host;
-  // If the topology shows this member as the primary but the route points elsewhere, the member is being promoted or
-  // stopped.
+  // The topology may show this member as the primary while the route points elsewhere. The member is then being
+  // promoted or stopped, so report its role as 'unknown'.
   const role = isPrimary ? 'primary' : member.role === 'primary' ? 'unknown' : member.role;
   const isHealthy = role === 'standby' && health.get(name)?.healthy === true;
   return { name, address, role, syncState, lag, healthy: isPrimary || isHealthy };

@@ -9,7 +9,7 @@ export interface Upstream extends Located {
 export interface StandbyData {
   readonly system: string;
   readonly timeline: number;
-  /** How far it has replayed WAL. */
+  /** How far the standby has replayed WAL. */
   readonly position: bigint;
 }
 
@@ -18,8 +18,8 @@ export interface StandbyData {
  *
  * - `empty`: there is no data directory, or it contains nothing. `lost` is set if this member had data before.
  * - `unfinished`: a `create`, `copy` or `rewind` was interrupted, or failed. The method `start` refuses to use this
- *   data. `isIntact` is true if `rewind` gave up before it overwrote any data. The data might then still hold changes
- *   that no other member has.
+ *   data. `isIntact` is true if `rewind` gave up before it overwrote any data. Intact data may hold changes that no
+ *   other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
  * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
@@ -35,7 +35,7 @@ export type ServerState =
 
 export interface LostData {
   readonly systemIdentifier: string;
-  /** What an administrator has to do. */
+  /** Tells the administrator how to get the data back. */
   readonly advice: string;
 }
 
@@ -111,8 +111,8 @@ export interface Server {
   follow(from: Upstream, signal: AbortSignal): Promise<void>;
 
   /**
-   * Opens a connection in advance for `promote`, if none is open yet. Does not wait for the login. With this
-   * connection, a promotion takes less time.
+   * Opens a spare connection to PostgreSQL, if none is open yet. Does not wait for the login. A later `promote` uses
+   * this connection to save time.
    */
   keepReady(): void;
 
@@ -126,16 +126,17 @@ export interface Server {
 
   /**
    * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which
-   * can be slow. `immediate` writes no checkpoint, so that another member can be promoted sooner. Neither mode loses an
-   * acknowledged commit.
+   * can be slow. The mode `immediate` skips the checkpoint. This helps when the promotion of another member has to wait
+   * for this server to stop. Neither mode loses an acknowledged commit.
    */
   stop(mode: 'fast' | 'immediate', signal: AbortSignal): Promise<void>;
 
   /**
    * Makes sure that this server has a replication slot for each of the other `members`. The slots make PostgreSQL keep
-   * the WAL that those members still need. On a standby, advances each slot to the position of the slot with the same
-   * name on `primary`. Drops the slots of members that are no longer listed.
-   * @param primary undefined if this member is the primary
+   * the WAL that those members still need. Drops the slots of members that are no longer listed.
+   *
+   * If this member is a standby, the method also advances each local slot to the position that the same slot has on
+   * `primary`. If this member is the primary, pass undefined for `primary`.
    */
   keepSlots(members: readonly string[], primary: Upstream | undefined, signal: AbortSignal): Promise<void>;
 }

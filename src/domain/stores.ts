@@ -37,8 +37,9 @@ export interface RouteStore {
   read(signal: AbortSignal): Promise<RouteReading>;
 
   /**
-   * Writes the address if the key still has the expected revision (0n: the key does not exist). Without this check, a
-   * process that was frozen could wake up and publish a stale address. The call is safe to retry if the reply was lost.
+   * Writes the address if the key still has the revision `expected`. Without this check, a process that was frozen
+   * could wake up and publish a stale address. If the key must not exist yet, pass `0n` as `expected`. The call is safe
+   * to retry if the reply was lost.
    * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`. The caller can retry with the same
    * revision.
    */
@@ -50,8 +51,9 @@ export interface RouteStore {
    * state after a newer state, unless etcd was restored from a backup. On an etcd error, it logs the error and keeps
    * running.
    *
-   * @param written a function that returns the revision of the caller's last `publish`, if any. A restore of etcd can
-   * undo that write before the watch has seen it. `follow` needs the revision to detect such a restore.
+   * @param written a function that returns the revision of the caller's last `publish`, if any. If etcd later reports a
+   * lower revision, `follow` knows that etcd was restored from a backup. This works even if the watch never saw the
+   * caller's write.
    */
   follow(
     onReading: (reading: RouteReading) => void,
@@ -76,8 +78,8 @@ export interface LockHolder {
 }
 
 /**
- * Only one switchover at a time can hold this lock. pgcm's predecessor, pgsql-cluster-manager, takes the same lock for
- * its failovers.
+ * Only one switchover at a time can hold this lock. The older tool pgsql-cluster-manager, which pgcm replaces, takes
+ * the same lock for its failovers.
  */
 export interface FailoverLock {
   /**
@@ -92,8 +94,9 @@ export interface HeldLock {
   readonly revision: Revision;
   /**
    * If the lock is lost, this signal is aborted with a `lock-lost` error. That happens before another process can
-   * acquire the lock. `lost` is a getter: every access checks whether the lock's etcd lease has expired. So access
-   * `lost` before each action that needs the lock, instead of keeping the signal in a variable.
+   * acquire the lock. `lost` is a getter: every access checks whether the lock's etcd lease has expired. A signal that
+   * is kept in a variable skips this check, and may be aborted too late. So access `lost` again before each action that
+   * needs the lock.
    */
   readonly lost: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */

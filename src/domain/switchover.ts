@@ -23,9 +23,9 @@ export interface PauseRequest {
    */
   readonly release: Revision | undefined;
   /**
-   * Lets clients continue early, still in phase `pause`. They continue as soon as PgBouncer uses a route with this etcd
-   * revision or a later one. That is safe only in clusters where the new primary accepts writes before its route is
-   * published. In other clusters, this field is undefined, and clients wait for phase `release`.
+   * An etcd revision. As soon as PgBouncer uses a route with this revision or a later one, clients continue, even in
+   * phase `pause`. Continuing so early is safe only in clusters where the new primary accepts writes before its route
+   * is published. In other clusters, this field is undefined, and clients wait for phase `release`.
    */
   readonly next: Revision | undefined;
   /** The time limit for the pause. Each proxy starts its timer when it first sees the `id` of this request. */
@@ -73,7 +73,7 @@ export interface ProxyState {
 export interface SeenProxy {
   readonly id: string;
   readonly host: string;
-  /** When the proxy last registered (RFC 3339). */
+  /** The time at which the proxy last registered (RFC 3339). */
   readonly since: string;
 }
 

@@ -2,8 +2,9 @@
  * Builds values for synchronous_standby_names. With `FIRST n (names)`, a commit waits until n connected standbys from
  * the list have confirmed it. If n is larger than the number of possible standbys, every commit waits until the value
  * is changed. Such a value is called a barrier. pgcm uses a barrier to block commits while it updates the list of
- * members that may be promoted (see docs/decisions/0014). Each walsender takes a moment to pick up a new value, and
- * uses the old one until then.
+ * members that may be promoted (see docs/decisions/0014).
+ *
+ * A barrier does not take effect at once: each walsender keeps using the old value for a moment.
  */
 
 /** Fills the first positions of a barrier. No standby has this name. */
@@ -17,8 +18,8 @@ export const MAX_STANDBYS = 8;
 
 /**
  * In a barrier, this many dummy names come before the real standbys. A standby's sync_priority is its position in the
- * list. So sync_priority is above 8 in a barrier, and at most 8 in a normal list. That is how pgcm can tell from
- * pg_stat_replication whether a walsender already uses the barrier.
+ * list. So its sync_priority is above MAX_STANDBYS in a barrier, but never in a normal list. That is how pgcm can tell
+ * from pg_stat_replication whether a walsender already uses the barrier.
  */
 const DUMMY_COUNT = MAX_STANDBYS;
 

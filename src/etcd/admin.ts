@@ -102,7 +102,7 @@ export class EtcdAdmin {
     return (await this.#etcd.call<{ users: readonly string[] }>(call, signal)).users;
   }
 
-  /** @param masterKey the etcd key that holds the route (option etcd-postgres-master-key) */
+  /** `masterKey` is the etcd key that holds the address of the primary (option etcd-postgres-master-key). */
   async addRole(name: string, rights: Rights, masterKey: string, signal: AbortSignal): Promise<void> {
     const role = { ...auth('roleAdd', { name }), what: `add the role ${name}` };
     await this.#callIgnoring('role name already exists', role, signal);
@@ -117,7 +117,7 @@ export class EtcdAdmin {
     }
   }
 
-  /** After this call, etcd accepts requests only from authenticated users. The user `root` must exist. */
+  /** After this call, etcd accepts requests only from authenticated users. Create the etcd user `root` first. */
   async enableAuthentication(signal: AbortSignal): Promise<void> {
     await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);
   }

@@ -2,8 +2,8 @@ import type { keys } from './stores/keys.js';
 
 /**
  * A short name for a key or key prefix in etcd. `route` is the address of the primary, and `lock` is the failover lock.
- * The real keys for `route` and `lock` come from the option etcd-postgres-master-key. The real keys for all other short
- * names are listed in stores/keys.ts.
+ * The full names of these two keys are derived from the option etcd-postgres-master-key. The full names of all other
+ * keys are listed in stores/keys.ts.
  */
 export type Place = 'route' | 'lock' | keyof typeof keys;
 export type Right = 'read' | 'write' | 'readwrite';

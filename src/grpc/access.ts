@@ -59,7 +59,7 @@ export function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Ca
   if (certificate === undefined) {
     throw new PgcmError(
       'unauthenticated',
-      `${host} sent no client certificate: set api-tls-cert on ${host}. The certificate must be signed by the CA in api-tls-ca on ${hostname()}`,
+      `${host} sent no client certificate: set api-tls-cert on ${host}. The certificate must be signed by the CA that ${hostname()} trusts (option api-tls-ca)`,
     );
   }
   const name = [certificate.subject.CN].flat()[0] ?? certificate.subjectaltname ?? certificate.fingerprint256;

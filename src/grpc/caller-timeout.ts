@@ -5,14 +5,14 @@ import { withEither } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 
 /**
- * pgcm's clients send their timeout in this header. gRPC's own deadline depends on the wall clock, which can jump. So
- * the server uses the gRPC deadline only if this header is missing.
+ * pgcm's clients send their timeout in this header, as a duration. The server prefers the header to gRPC's own
+ * deadline, because the deadline depends on the wall clock, which can jump.
  */
 const TIMEOUT_HEADER = 'pgcm-timeout-ms';
 
 /**
- * If the caller sends no timeout and no deadline, pgcm assumes that the caller waits this long. The option
- * health-check-timeout has the same default.
+ * If the caller sends no timeout and no deadline, pgcm assumes that the caller waits this long. That is how long
+ * `pgcm status` and `pgcm failover` wait by default (option health-check-timeout).
  */
 const DEFAULT_TIMEOUT: Milliseconds = 2_000;
 

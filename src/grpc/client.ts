@@ -171,8 +171,8 @@ function changers(
 function pauseMessage({ timeout, expiry }: PauseOrder): object {
   const expiryMs = expiry === 'never' ? 0 : expiry;
   return {
-    // Older servers read only `timeout` and `expiry`, which are in whole seconds. Round up, because rounding down could
-    // give 0. On these servers, a `timeout` of 0 fails at once, and an `expiry` of 0 makes the pause endless.
+    // Older servers read only `timeout` and `expiry`, which are in whole seconds. On these servers, the pause fails at
+    // once if `timeout` is 0, and never ends if `expiry` is 0. So round up: a fraction of a second must not become 0.
     timeout: Math.ceil(timeout / 1_000),
     expiry: Math.ceil(expiryMs / 1_000),
     timeout_ms: span(timeout),

@@ -109,7 +109,7 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
       // Refuse read-only callers, because a probe has side effects. On a primary, a probe consumes a transaction ID. On
-      // a standby, a probe makes `pgcm supervise` check more often whether PostgreSQL was promoted.
+      // a standby, a probe makes `pgcm supervise` expect a promotion and poll more often.
       requireOperator(caller, 'probe');
       const { inRecovery, timeline, takesWrites } = await serviceWith(node, 'probe', call).probe(
         wait_ms,

@@ -66,7 +66,7 @@ async function listenTcp(
         if (bound !== null && typeof bound === 'object') port = bound.port;
       } catch (error) {
         // Listening may fail on some addresses, for example if the kernel has no IPv6 support. One working address is
-        // enough.
+        // enough. However, if another program uses the port on any address, give up.
         failure = error;
         if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') throw error;
       }
@@ -95,7 +95,7 @@ function listenOne(where: ListenOptions, onConnection: OnConnection): Promise<Se
     server.once('error', reject);
     server.listen({ ...where, exclusive: true }, () => {
       server.off('error', reject);
-      // Ignore connections that could not be accepted.
+      // The server emits an error if it cannot accept a connection. Ignore the error, so that pgcm does not crash.
       server.on('error', () => undefined);
       resolve(server);
     });

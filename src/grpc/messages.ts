@@ -116,7 +116,7 @@ export function mandateMessage(sent: Mandate | undefined): { mandate?: object } 
   return { mandate: { switchover: id, lock_revision: String(lockRevision), no_rejoin: noRejoin } };
 }
 
-/** @throws PgcmError with the code `invalid-answer`. The error message lists the invalid fields. */
+/** @throws PgcmError `invalid-answer` if `message` does not match `schema`. The error lists the invalid fields. */
 export function parseMessage<T extends z.ZodType>(schema: T, message: unknown, what: string): z.output<T> {
   const parsed = schema.safeParse(message);
   if (parsed.success) return parsed.data;

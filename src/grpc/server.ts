@@ -113,7 +113,7 @@ function onFirstData(socket: Socket, receive: (socket: Socket) => void): void {
   socket.on('error', ignore);
   socket.once('readable', () => {
     socket.off('error', ignore);
-    // The client has closed the connection without sending anything.
+    // If there is nothing to read, the client has closed the connection without sending anything.
     if (socket.readableLength === 0) socket.destroy();
     else receive(socket);
   });
@@ -133,8 +133,8 @@ class Connections {
   }
 
   /**
-   * Marks a connection as busy while an authenticated RPC runs on it. When the connection limit is reached, busy
-   * connections are not closed to make room.
+   * Marks a connection as busy while an authenticated RPC runs on it. When the connection limit is reached, the
+   * server closes an idle connection to make room, but never a busy one.
    * @param peer the address and port of the caller
    * @returns a function to call when the RPC has ended
    */

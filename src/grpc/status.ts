@@ -3,9 +3,9 @@ import { describeError, PgcmError, type ErrorCode } from '../domain/errors.js';
 import { tidyGrpcError } from '../util/grpc-error.js';
 
 /**
- * The gRPC status for each of our errors. Clients of pgsql-cluster-manager (the predecessor of pgcm) handle only two of
- * these statuses: DEADLINE_EXCEEDED from the `pause` call, and NOT_FOUND from the `migrate` call. Our own clients read
- * the exact error code from the response metadata (CODE_TRAILER).
+ * The gRPC status for each of our errors. Several errors share a status, so our own clients read the exact error code
+ * from the response metadata (CODE_TRAILER). Clients of pgsql-cluster-manager (the predecessor of pgcm) depend on only
+ * two statuses: DEADLINE_EXCEEDED from the `pause` call, and NOT_FOUND from the `migrate` call.
  */
 const toStatus: Readonly<Record<ErrorCode, grpc.status>> = {
   usage: grpc.status.INVALID_ARGUMENT,
@@ -38,8 +38,8 @@ export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
   // Truncate the message, because it must fit into an HTTP/2 header. The cut can split a character that consists of two
-  // UTF-16 code units (a surrogate pair). Half a character would make grpc-js throw an exception that we cannot catch,
-  // so replace it with U+FFFD.
+  // UTF-16 code units (a surrogate pair). Half a character would make grpc-js throw an exception that we cannot catch.
+  // So replace the half character with U+FFFD.
   const details = describeError(error)
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');
@@ -58,7 +58,7 @@ const fromStatus: Partial<Record<grpc.status, ErrorCode>> = {
   [grpc.status.PERMISSION_DENIED]: 'forbidden',
 };
 
-/** @param what names the failed call and its endpoint. The error message starts with this text. */
+/** The message of the returned error starts with `what`, which should name the failed call and its endpoint. */
 export function fromServiceError(error: grpc.ServiceError, what: string): PgcmError {
   const [trailer] = error.metadata.get(CODE_TRAILER);
   const code = isErrorCode(trailer) ? trailer : (fromStatus[error.code] ?? 'internal');

@@ -15,7 +15,7 @@ export class ClusterWatch {
   /** The result of the last successful query to the cluster manager. */
   #seen: { readonly view: ClusterView; readonly began: Milliseconds } | undefined;
 
-  /** @param allows returns true if the option route-allow permits sending clients to the given address */
+  /** The function `allows` tells whether the option route-allow permits an address. */
   constructor(manager: Pick<ClusterManager, 'follow'>, allows: (address: Address) => boolean = () => true) {
     this.#manager = manager;
     this.#allows = allows;
@@ -30,15 +30,15 @@ export class ClusterWatch {
   }
 
   /**
-   * The newest view. Undefined if this view is older than `age`, if the last query to the cluster manager has
-   * failed, or if there is no view yet.
+   * Returns the view from the last query to the cluster manager, if that query succeeded and began at most `age` ago.
+   * Otherwise returns undefined.
    */
   recent(age: Milliseconds): ClusterView | undefined {
     const newest = this.#newest;
     return newest?.kind === 'seen' && monotonic() - newest.began <= age ? newest.view : undefined;
   }
 
-  /** When the newest view was requested, on the monotonic clock. */
+  /** The time (on the monotonic clock) at which the last successful query began. */
   get seenAt(): Milliseconds | undefined {
     return this.#seen?.began;
   }
@@ -62,7 +62,7 @@ export class ClusterWatch {
     );
   }
 
-  /** Returns the address of `member`, or undefined if it is unknown or route-allow does not permit it. */
+  /** Returns the address of `member`, or undefined if the address is unknown or outside of route-allow. */
   known(member: string): Address | undefined {
     const found = this.#seen?.view.addresses.get(member);
     return found === undefined || found instanceof PgcmError || !this.#allows(found) ? undefined : found;

@@ -4,8 +4,8 @@ import { monotonic } from '../util/clock.js';
 
 /**
  * The route is the primary's address, as published in etcd. This type names the member that the route should point to,
- * or says why the route stays unchanged. `early` is true if pgcm saw the promotion itself, and does not wait for the
- * cluster manager to report it.
+ * or says why the route stays unchanged. `early` is true if pgcm publishes a newly promoted member before the cluster
+ * manager has reported the promotion.
  */
 export type WantedRoute =
   | { readonly kind: 'primary'; readonly name: string; readonly early: boolean }
@@ -25,13 +25,13 @@ export interface Decision {
 export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 
 /**
- * When the PostgreSQL on this node has just been promoted, pgcm may reuse a view from before the promotion. The view
- * must not be older than this limit. If the view rules out a primary on any other node, pgcm publishes this node's
- * address at once. For why this is safe, see docs/decisions/0008-early-publishing.md.
+ * Requesting a new view takes time, and clients are waiting. So after a promotion on this node, pgcm may reuse a view
+ * from before the promotion, up to this age. If that view shows that no other node can be the primary, pgcm publishes
+ * this node's address at once. docs/decisions/0008-early-publishing.md explains why this is safe.
  */
 const MAX_VIEW_AGE: Milliseconds = 500;
 
-/** What `pgcm supervise` has observed about the role of the local PostgreSQL. */
+/** The role of the local PostgreSQL, as observed by `pgcm supervise`. */
 export interface WatchedRole {
   /** The time at which `pgcm supervise` saw PostgreSQL change from a standby to a primary that accepts writes. */
   readonly promotedSince: Milliseconds | undefined;
@@ -59,8 +59,8 @@ export interface WatchedRecord {
 }
 
 /**
- * Tracks a promotion on this node that `pgcm supervise` has observed itself. pgcm relies on this observation until the
- * cluster manager reports the promotion.
+ * Tracks a promotion of the local PostgreSQL. `pgcm supervise` can see the promotion before the cluster manager reports
+ * it. Until that report arrives, `pgcm supervise` relies on its own observation.
  */
 export class OwnPromotion {
   readonly #role: WatchedRole;
@@ -84,8 +84,8 @@ export class OwnPromotion {
   }
 
   /**
-   * Whether etcd has an entitlement record. If so, pgcm learns of a promotion from the record, and does not have to
-   * poll PostgreSQL and the cluster manager. Polling would slow the promotion down.
+   * Whether etcd has an entitlement record. If so, pgcm learns of a promotion from the record. If not, pgcm must poll
+   * PostgreSQL and the cluster manager frequently, which slows the promotion down.
    */
   get hasRecord(): boolean {
     return this.#record.exists;
@@ -93,21 +93,21 @@ export class OwnPromotion {
 
   /**
    * Decides what should be published.
-   * @param began when the view of the cluster was requested
+   * @param began the time at which the view (`topology`) was requested
    * @param local the name of this node
    */
   wanted(topology: Topology, began: Milliseconds, local: string): WantedRoute {
     const since = this.#role.promotedSince;
     const { primary } = topology;
-    // A view can confirm the promotion only if the view was requested after the promotion. An older view may be left
-    // over from the previous time that this node was the primary.
+    // A view can confirm the promotion only if the view was requested after the promotion. An older view may show
+    // this node as the primary only because the node was also the primary in the past.
     const isLater = since !== undefined && began >= since;
     const isShown = primary.kind === 'one' && primary.name === local;
     if (this.isConfirmed && !(isShown && isLater)) return { kind: 'primary', name: local, early: true };
     const promotedHere = since !== undefined && (isLater || monotonic() - began <= MAX_VIEW_AGE);
     const wanted = wantedPrimary(topology, local, { promotedHere });
-    // Once the cluster manager reports the promotion, trust only its view.
-    // Otherwise pgcm could publish this node as the primary even after its PostgreSQL has stopped.
+    // Once the cluster manager reports the promotion, trust only its view. The entitlement record keeps naming this
+    // node as the primary even if PostgreSQL stops here, so the record could make pgcm publish a stopped server.
     if (isShown && isLater && wanted.kind === 'primary') this.#role.settle();
     return wanted;
   }
@@ -119,11 +119,12 @@ export class OwnPromotion {
  * server.
  *
  * There is one exception. After a local promotion, pgcm can publish this node's address while the view still shows no
- * primary. This requires quorum, and every other member must be a standby, stopped, or safely offline (shut down or
- * fenced).
+ * primary. The view must show that:
+ * - there is quorum, and
+ * - every other member is a standby, is stopped, or is safely offline (shut down or fenced).
  *
- * @param role `promotedHere` is true if `pgcm supervise` saw the local promotion. It is false if the view was requested
- * before the promotion and is older than MAX_VIEW_AGE.
+ * The exception applies only if `role.promotedHere` is true. The caller sets this flag if `pgcm supervise` saw the
+ * local promotion and the view is recent: requested after the promotion, or at most MAX_VIEW_AGE ago.
  */
 export function wantedPrimary(
   topology: Topology,

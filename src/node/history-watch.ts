@@ -53,8 +53,8 @@ export class HistoryWatch implements Service {
   }
 
   /**
-   * Called at each scrape of the metrics. The history is polled only if there has been a recent scrape (see
-   * `interest`).
+   * Records the time of a scrape of the metrics. `run()` polls the history only while the last scrape is recent (see
+   * `HistoryWatchOptions.interest`).
    */
   scraped(): void {
     this.#scrapedAt.set(monotonic());

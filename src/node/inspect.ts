@@ -85,8 +85,7 @@ async function check(part: string, signal: AbortSignal, ask: Ask): Promise<PartH
 
 /**
  * Queries all parts in parallel to collect the facts that the pre-switchover checks need. If a part fails, the result
- * contains its error.
- * @param questions merges identical requests, so that concurrent inspections query each part only once
+ * contains its error. Concurrent inspections use the `questions` object to share one query per part.
  */
 export async function inspectNode(
   { manager, postgres, bouncers }: AskedParts,

@@ -85,8 +85,8 @@ export class Janitor implements Service {
       lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
-    // All requests without a switchover id get the same id, UNNAMED. So pgcm cannot tell whether such a request comes
-    // from a dead switchover or from one that has just started. To be safe, withdraw the request only if two checks in
+    // All requests without a switchover id get the same id, UNNAMED. Requests are withdrawn by id, so withdrawing
+    // UNNAMED could also cancel a switchover that has just started. To be safe, withdraw UNNAMED only if two checks in
     // a row have found it among the `orphans`.
     const expired = orphans.filter((id) => id !== UNNAMED || this.#orphansBefore.has(id));
     this.#orphansBefore = new Set(orphans);
@@ -97,7 +97,7 @@ export class Janitor implements Service {
   async #remove(id: string, signal: AbortSignal): Promise<void> {
     const { manager, log } = this.#options;
     const removed = await manager.cancelSwitchover(id, signal);
-    // `pgcm supervise` on another node has already withdrawn this request.
+    // If nothing was removed, `pgcm supervise` on another node has already withdrawn the request.
     if (removed.length === 0) return;
     log.warn(
       events.orphanedMove,

@@ -21,7 +21,7 @@ export interface LocalBouncersOptions {
   readonly primary: () => Address | undefined;
 }
 
-/** How long a proxy may take to answer a health check. This includes the time it needs to check its PgBouncers. */
+/** How long a proxy may take to answer a health check. Before it answers, the proxy checks its PgBouncers. */
 const PROXY_TIMEOUT: Milliseconds = 2_000;
 
 /**
@@ -57,10 +57,11 @@ export class LocalBouncers {
   async resume(target: Address | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
     const { proxy, keeper } = this.#options;
     // If the proxy was not running when the pause began, `keeper` paused the PgBouncers directly. End that pause first.
-    // Otherwise, `keeper` would pause the PgBouncers again after the proxy has resumed them.
+    // While that pause lasts, `keeper` pauses any PgBouncer that it finds running. This would undo the proxy's RESUME.
     if (keeper.paused) await keeper.resume(target, timeout, signal);
     const done = await tryProxy(() => proxy.resume(target, timeout, undefined, signal));
-    // PgBouncer may be paused even if `keeper.paused` is false, because a restart of `pgcm supervise` resets this flag.
+    // If the proxy could not resume the PgBouncers, resume them directly, even if `keeper.paused` is false. A restart
+    // of `pgcm supervise` resets this flag, while PgBouncer may still be paused.
     if (!done) await keeper.resume(target, timeout, signal);
   }
 
@@ -75,11 +76,13 @@ export class LocalBouncers {
 }
 
 /**
- * Sends a request to the proxy. Throws if the proxy hangs or refuses, because `pgcm supervise` must not bypass the
- * proxy in these cases.
- * @returns false if the request fails with one of these error codes. The caller may then talk to PgBouncer directly.
+ * Sends a request to the proxy, and returns true if the request succeeds.
+ *
+ * Returns false if the caller may talk to PgBouncer directly instead. This is allowed after two kinds of error:
  * - `unavailable`: no proxy is listening, or the proxy cannot reach PgBouncer.
  * - `unsupported`: the proxy does not know the request.
+ *
+ * Throws any other error, for example if the proxy hangs or refuses. The caller must then not bypass the proxy.
  */
 async function tryProxy(ask: () => Promise<void>): Promise<boolean> {
   try {

@@ -39,8 +39,8 @@ export class MandateGate {
   }
 
   /**
-   * Like `pass`, but lets you do other work while the lock is being read. Call `stillGood` on the result right before
-   * you carry out the request.
+   * Checks the lock. Use this if you have other work to do before you carry out the request. After that work, call
+   * `stillGood` on the result.
    * @throws PgcmError with the same codes as `Granted.stillGood`
    */
   async open(whom: OnBehalfOf, signal: AbortSignal): Promise<Granted> {
@@ -54,8 +54,8 @@ export class MandateGate {
   }
 
   /**
-   * @returns the start time of the read. Using the arrival time of the response would be unsafe, because the lock can
-   * be lost while the response is in transit.
+   * @returns the start time of the read. The age of the check is measured from this time, because the lock can be lost
+   * while etcd's response is still in transit.
    */
   async #read(whom: OnBehalfOf, signal: AbortSignal): Promise<Milliseconds> {
     const began = monotonic();

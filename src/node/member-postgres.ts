@@ -12,7 +12,10 @@ export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate'>;
 export interface MemberPostgresOptions {
   readonly member: string;
   readonly members: Pick<RemoteMembers, 'probe' | 'inspect'>;
-  /** Returns the member's address. @throws PgcmError if the address is unknown, or excluded by route-allow */
+  /**
+   * Returns the member's address.
+   * @throws PgcmError if the address is unknown, or is outside the networks listed in the option `route-allow`
+   */
   readonly address: () => Address;
   /** Returns an SQL client for a server. This option is undefined if pgcm has no PostgreSQL credentials. */
   readonly sql: ((address: Address, port: number) => Sql) | undefined;

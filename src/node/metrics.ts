@@ -79,7 +79,7 @@ function ofNode({ answers, postgres, mostLag }: SuperviseMetricsSources): readon
     ),
     gauge(
       'pgcm_postgres_up',
-      'Whether PostgreSQL on this node answered the last check.',
+      'Whether PostgreSQL on this node answered the last poll.',
       () => postgres.role.kind === 'answered',
     ),
     gauge(
@@ -114,7 +114,7 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
     ),
     counter(
       'pgcm_replication_barrier_seconds_total',
-      'pgcm blocks commits briefly when it makes a standby promotable. This is the total blocked time on this node.',
+      'Total time for which pgcm has blocked commits on this node. pgcm blocks them briefly whenever it adds a standby to the members that may be promoted.',
       () => replication.held / 1_000,
     ),
   ];
@@ -127,7 +127,7 @@ function ofSwitchovers({
   return [
     gauge(
       'pgcm_move_constraints',
-      'Number of switchover requests from pgcm that are still stored in the cluster manager. Normally 0 outside a switchover.',
+      'A switchover stores a request to move the primary in the cluster manager. This is the number of requests that are still there. Normally 0 outside a switchover.',
       () => janitor.seen?.moves,
     ),
     counterBy(
@@ -138,7 +138,7 @@ function ofSwitchovers({
     ),
     gauge(
       'pgcm_switchover_last_start_timestamp_seconds',
-      'When the last switchover began, as seconds since 1970.',
+      'The start time of the last switchover, in seconds since 1970.',
       () => history.last && Date.parse(history.last.startedAt) / 1_000,
     ),
     gauge(

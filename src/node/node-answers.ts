@@ -30,8 +30,9 @@ export interface NodeAnswersParts {
  * to send it to an old primary.
  *
  * The two-second limit does not apply to the route (the address of the primary in etcd). The last known route is used
- * even if etcd has not answered for a long time. So the health checks still pass during an etcd outage. This is safe:
- * no other node can be primary while the cluster manager on this node has quorum and reports this node as the primary.
+ * even if etcd has not answered for a long time. So the health checks still pass during an etcd outage. An old route
+ * is safe, because the checks also consult the cluster manager. If the cluster manager on this node has quorum and
+ * reports this node as the primary, then no other node can be primary.
  */
 export class NodeAnswers {
   readonly #known: NodeAnswersParts;
@@ -127,7 +128,8 @@ export class NodeAnswers {
 
   /**
    * Returns an error message if the cluster manager reports another node as the primary, or several primaries. This
-   * check is skipped if the entitlement record confirms that this node was promoted.
+   * check is skipped if the entitlement record confirms that this node was promoted, because the cluster manager may
+   * still report the old primary.
    */
   #whyOtherPrimary(): string | undefined {
     if (this.#known.publisher.isConfirmed) return undefined;

@@ -95,8 +95,8 @@ export class SuperviseNode implements NodeService {
   }
 
   /**
-   * Only the holder of the failover lock may call pause() or migrate(). The methods that undo them, resume() and
-   * unmigrate(), are less strict: any operator may call them while no pgcm switchover holds the lock.
+   * Only the holder of the failover lock may call pause() or migrate(). The rule for resume() and unmigrate() is less
+   * strict: if no pgcm switchover holds the lock, any operator may call these two methods.
    */
   async pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void> {
     await this.#parts.gate.pass(mandate ?? 'unnamed-run', signal);
@@ -129,8 +129,8 @@ export class SuperviseNode implements NodeService {
       'asking the cluster manager to move the primary',
     );
     await granted.stillGood();
-    // Normally checkpoint() has already called `onPrepared`. But the switchover may have skipped the checkpoint, or
-    // `pgcm supervise` may have been restarted after the checkpoint.
+    // Normally checkpoint() has already called `onPrepared`. Call it here too, in case the switchover skipped the
+    // checkpoint, or `pgcm supervise` was restarted after the checkpoint.
     if (isHere && mandate !== undefined) onPrepared(mandate);
     if (isHere) onDemotion();
     await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal);
@@ -145,10 +145,10 @@ export class SuperviseNode implements NodeService {
     const { manager, cluster, postgres } = this.#parts;
     const local = await manager.localName(signal);
     const recent = cluster.recent(MAX_VIEW_AGE);
-    // `recent` comes from a cache, and can be more than a second old. Use this cached view if it shows a suitable
-    // target, and shows this node as the primary. That is safe, because the target is verified again before the move.
-    // In all other cases, ask the cluster manager for the current state, because a standby may have become ready in the
-    // meantime.
+    // `recent` is a cached view of the cluster, and can be more than a second old. Use it only if it shows this node as
+    // the primary and has a suitable target. The age of the view does no harm, because the target is verified again
+    // before the move. If the view does not qualify, ask the cluster manager for a fresh one: a standby may have become
+    // ready since the view was cached.
     const seen = recent && findTarget(recent.topology, member);
     const isEnough = seen && cluster.known(seen.name) !== undefined && isPrimary(local, recent.topology);
     const view = isEnough ? recent : await manager.look(signal);

@@ -77,7 +77,7 @@ export class OrphanRejoin implements Service {
       if (served === undefined) continue;
       try {
         const done = await this.#check(served, signal);
-        // Another switchover may have begun in the meantime.
+        // If a new switchover has replaced `#served` during the check, keep tracking the new one.
         if (done && this.#served === served) this.#served = undefined;
         this.#problems.settle('rejoin');
       } catch (error) {
@@ -102,7 +102,7 @@ export class OrphanRejoin implements Service {
       case 'standby':
         return true;
       case 'primary':
-        // The cluster manager may still be moving the primary.
+        // This node is still the primary, but the cluster manager may yet demote it. Keep checking until GIVE_UP_AFTER.
         return overlong;
       case 'down':
         return (await this.#rejoin(served, signal)) || overlong;
@@ -148,7 +148,10 @@ function overdue({ lockLostAt }: TrackedSwitchover): boolean {
   return lockLostAt !== undefined && monotonic() - lockLostAt > GIVE_UP_AFTER;
 }
 
-/** Whether the switchover has itself started the old primary as a standby, or was told to leave it stopped. */
+/**
+ * Whether the `rejoin` step of the switchover succeeded. The step also counts as a success if the operator chose to
+ * leave the old primary stopped.
+ */
 function rejoinStepSucceeded({ steps }: SwitchoverReport): boolean {
   return steps.some(({ name, error }) => name === reportedSteps.rejoin && error === '');
 }

@@ -47,7 +47,10 @@ const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Millisecon
 /** How often to read the replication state. The health checks need a value that is at most two seconds old. */
 const REPLICATION_INTERVAL: Milliseconds = 500;
 
-/** After a role change, `#readFacts` waits this long, so that its queries do not slow down a promotion. */
+/**
+ * After PostgreSQL changes its role, the monitor queries the data directory and the system identifier (the facts)
+ * again. It waits this long first, so that the queries do not slow down a promotion.
+ */
 const FACTS_DELAY: Milliseconds = 1_000;
 
 const FACTS_RETRY: Backoff = { min: 1_000, max: 10_000 };
@@ -92,7 +95,7 @@ export class PostgresMonitor implements Service {
     return this.#replication;
   }
 
-  /** When the last successful check began. */
+  /** The time at which the last successful check began. */
   get answeredAt(): Milliseconds | undefined {
     return this.#answeredAt;
   }
@@ -180,10 +183,10 @@ export class PostgresMonitor implements Service {
       const took = monotonic() - began;
       await this.#checkReplication(signal);
       this.#options.onTurn?.();
-      // Back off if the check was slow, so that fast polling does not delay the promotion itself.
+      // If the check was slow, poll less often. Otherwise the queries could delay the promotion.
       const often = Math.min(INTERVAL, Math.max(FAST_POLLING.interval, 2 * took));
-      // A failed check closes the connection, which triggers `now()`. Discard that wake-up. Otherwise this loop would
-      // repeat the check without a pause.
+      // A failed check closes the connection, and a closed connection triggers an immediate check through `now()`.
+      // Discard that trigger, or this loop would repeat the failing check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       await this.#checkNow.wait(monotonic() < this.#expectingUntil ? often : INTERVAL, signal);
     }

@@ -57,9 +57,9 @@ export interface PublisherOptions {
 /** One attempt to get a view of the cluster, together with the route that was known at its start. */
 type Look = ViewAttempt & {
   /**
-   * The route as it was known when the attempt began. A new route is written only if the route in etcd still equals
-   * `before`. So a route from an old view can never overwrite a newer route, even if this process was frozen for a long
-   * time.
+   * The route as it was known when the attempt began. The publisher writes a route based on this view only if the route
+   * in etcd has not changed since then. This keeps an outdated view from overwriting a newer route, even if this
+   * process was frozen for a long time.
    */
   readonly before: RouteReading | undefined;
 };
@@ -79,14 +79,14 @@ export class Publisher implements Service {
   readonly #decideAgain = new WakeUp();
   /**
    * Counts two kinds of change: etcd reports a route, or PostgreSQL changes its role. After a failed write to etcd,
-   * the publisher normally waits before it retries. A change ends that wait early.
+   * the publisher waits before it retries. It stops waiting as soon as this counter increases.
    */
   readonly #changeCount = new Latest(0);
   /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
   /**
-   * Set while this process waits for another node (the primary) to correct the route. `since` is when this
-   * process noticed that the route is wrong.
+   * Set while this process waits for another node (the primary) to correct the route. `since` is the time at which
+   * this process noticed the wrong route.
    */
   #routeMismatch:
     | { readonly name: string; readonly revision: bigint; readonly since: Milliseconds }
@@ -104,7 +104,7 @@ export class Publisher implements Service {
     return this.#readings.at(-1)?.reading;
   }
 
-  /** When this process learned of the published route, on the monotonic clock. */
+  /** The time (on the monotonic clock) at which this process learned of the published route. */
   get publishedAt(): Milliseconds | undefined {
     return this.#publishedAt;
   }
@@ -124,7 +124,7 @@ export class Publisher implements Service {
 
   /**
    * Called when PostgreSQL on this node is about to be promoted.
-   * @returns whether the caller has to poll PostgreSQL to notice the promotion
+   * @returns true if there is no entitlement record. The caller must then poll PostgreSQL to notice the promotion.
    */
   expectPromotion(): boolean {
     const { hasRecord } = this.#promotion;
@@ -138,15 +138,16 @@ export class Publisher implements Service {
   }
 
   /**
-   * Tries to publish the route from the cached view, and then requests a new view. Called in two cases: the role of the
-   * local PostgreSQL has changed, or the entitlement record has confirmed this node as the primary.
+   * Wakes up `#publishForever`, which tries to publish the route from the cached view and then requests a new view.
+   * Called in two cases: the role of the local PostgreSQL has changed, or the entitlement record has confirmed this
+   * node as the primary.
    */
   hurry(): void {
     this.#isUrgent = true;
     this.#changeCount.set(this.#changeCount.value + 1);
     this.#decideAgain.now();
-    // Publishing from a cached view is faster than waiting for a new view. So request a view here only if none is
-    // cached.
+    // If a view is cached, publishing from it is faster than waiting for a new one. If none is cached,
+    // `#publishForever` has nothing to work with, so request a view now.
     if (this.#newest === undefined) this.#options.manager.hint('clients-wait');
   }
 
@@ -232,8 +233,9 @@ export class Publisher implements Service {
       if (this.#problems.settle('publishing')) {
         this.#options.log.info(events.publishRecovered, { node: wanted.name });
       }
-      // The hint 'published' ends the fast polling of the cluster manager. Skip the hint if the route or PostgreSQL's
-      // role has changed during this call, because the route may then need another update.
+      // While clients wait for a route, pgcm polls the cluster manager more often. The hint 'published' ends this fast
+      // polling. Skip the hint if the route or PostgreSQL's role has changed during this call, because the route may
+      // then need another update.
       if (isRight && this.#changeCount.value === changeCount) manager.hint('published');
       return isRight;
     } catch (error) {
@@ -262,8 +264,8 @@ export class Publisher implements Service {
     const { cluster, routes, writer, etcdTimeout, log } = this.#options;
     const address = cluster.addressOf(name);
     if (before === undefined) {
-      // This process did not know the route yet when it requested this view. So the route in etcd may be newer than the
-      // view. Read the route, and wait for the next view.
+      // This process had not read the route yet when it requested this view. So it cannot tell whether the route has
+      // changed since then, and a write could overwrite a newer route. Read the route, and wait for the next view.
       await this.#readAgain(before, signal);
       return false;
     }
@@ -310,8 +312,8 @@ export class Publisher implements Service {
 
   /**
    * Caches `reading`, but only if the cached route is still `before`. In the meantime, the etcd watch may have put a
-   * newer route from another process into the cache. `reading` must not replace that newer route, because the watch
-   * reports each route only once.
+   * newer route from another process into the cache. If `reading` replaced that newer route, the cache would stay
+   * outdated, because the watch does not report a route a second time.
    */
   #rememberUnlessChanged(reading: RouteReading, before: RouteReading | undefined): void {
     if (this.published === before) this.#remember(reading);
@@ -332,7 +334,8 @@ export class Publisher implements Service {
    * Whether this process may write the route now. That depends on where `pgcm supervise` runs:
    * - On the primary, it writes immediately.
    * - On another database host, it writes only if the route is still wrong after PRIMARY_HEAD_START.
-   * - Outside the database hosts (remote mode), every instance writes immediately. etcd accepts only the first write.
+   * - Outside the database hosts (remote mode), it writes immediately. If several such processes write at the same
+   *   time, etcd accepts only the first write.
    */
   #mayWrite(name: string, revision: bigint): boolean {
     if (name === this.#localName || this.#options.manager.remote !== undefined) return true;
@@ -362,9 +365,9 @@ export class Publisher implements Service {
 }
 
 /**
- * Whether the published route has this address. Always returns false if etcd has just been restored from a backup. The
- * caller then writes the route again. The proxies wait for this write, because a route from a backup may point to an
- * old primary.
+ * Whether the published route has this address. Always returns false if etcd has just been restored from a backup. A
+ * restored route may point to an old primary, so the proxies wait until the route is written again. Returning false
+ * makes the caller write it.
  */
 function leadsTo(reading: RouteReading, address: Address): boolean {
   return reading.kind === 'route' && reading.route.address === address && reading.restored !== true;

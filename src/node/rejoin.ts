@@ -25,7 +25,7 @@ export interface RejoinParts {
 const INTERVAL: Milliseconds = 250;
 
 /**
- * How long to wait for the old primary to finish its shutdown. After that, pgcm assumes that PostgreSQL has crashed.
+ * The time limit for the shutdown of the old primary. If this limit expires, pgcm assumes that PostgreSQL has crashed.
  */
 const SHUTDOWN_WAIT: Milliseconds = 10_000;
 
@@ -46,9 +46,10 @@ export class Rejoin {
   }
 
   /**
-   * @param pass a callback that checks the failover lock (held in etcd by `pgcm failover`). The callback throws if the
-   * rejoin must not proceed. It is called at the beginning, and again right before the request to start PostgreSQL.
-   * @throws PgcmError with the code `lock-lost`, or `timed-out` (PostgreSQL did not start streaming in time)
+   * The callback `pass` checks that `pgcm failover` still holds the failover lock in etcd, and throws if this check
+   * fails. `run` calls `pass` at the beginning, and again right before the request to start PostgreSQL.
+   * @throws PgcmError with the code `lock-lost` if `pgcm failover` has lost the lock
+   * @throws PgcmError with the code `timed-out` if PostgreSQL did not start streaming in time
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {
     const { log, manager, interval = INTERVAL } = this.#parts;

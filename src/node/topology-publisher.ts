@@ -22,7 +22,7 @@ export interface TopologyPublisherOptions {
   readonly cluster: Pick<ClusterWatch, 'known'>;
   readonly postgres: Pick<Postgres, 'senders' | 'inspect'>;
   readonly localName: (signal: AbortSignal) => Promise<string>;
-  /** True in remote mode: this process is not tied to one member, and handles requests for all of them. */
+  /** True in remote mode, where this process handles requests for all members instead of just one. */
   readonly isRemote?: boolean;
   /** PostgreSQL on this node. The timeline is only set while this PostgreSQL is the primary. */
   readonly local: { readonly systemIdentifier: string | undefined; readonly timeline: number | undefined };
@@ -49,7 +49,8 @@ const SETTLED_AFTER: Milliseconds = 1_500;
  * wrong about the primary for some time. In remote mode (`isRemote`), every `pgcm supervise` publishes the view.
  *
  * When the route (the address of the primary) changes, `write` stores the route and the view in one etcd transaction.
- * When only the view changes, a background loop writes it. So a new route never has to wait for other writes.
+ * When only the view changes, a background loop writes it. `write` bypasses that loop, so a new route never has to
+ * wait for other writes.
  */
 export class TopologyPublisher implements Service, RouteWriter {
   readonly name = 'topology';
@@ -66,9 +67,9 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** The last primary that the cluster manager showed. */
   #lastPrimary: string | undefined;
   #writtenAt: Milliseconds = 0;
-  /** When this process first saw that the member states in etcd were stale. Used only in remote mode. */
+  /** The time at which this process first saw that the member states in etcd were stale. Used only in remote mode. */
   #membersDifferSince: Milliseconds | undefined;
-  /** When this process last tried to correct the member states in etcd. */
+  /** The time at which this process last tried to correct the member states in etcd. */
   #membersWrittenAt: Milliseconds = -Infinity;
 
   constructor(options: TopologyPublisherOptions) {
@@ -129,7 +130,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     }
   }
 
-  /** @param publish returns why nothing could be published, or undefined if there was no problem */
+  /** Calls `publish`, and logs any new problem. `publish` returns an error message, or undefined if all is well. */
   async #attempt(publish: () => Promise<string | undefined>, signal: AbortSignal): Promise<void> {
     const error = await publish().catch(describeError);
     if (error === undefined) this.#problems.settle('topology');
@@ -173,8 +174,8 @@ export class TopologyPublisher implements Service, RouteWriter {
    * Debounces changes of member states in remote mode. Without the two delays below, the `pgcm supervise` processes
    * would keep overwriting each other's views. Returns true if both conditions hold:
    * - The change has lasted for SETTLED_AFTER. This gives the other processes time to notice the change too.
-   * - LAG_INTERVAL has passed since this process last wrote such a change. This slows down a process that disagrees
-   *   with the others for a long time, because it cannot reach a member.
+   * - LAG_INTERVAL has passed since this process last wrote such a change. A process that cannot reach a member may
+   *   disagree with the others for a long time. This delay limits how often that process writes.
    */
   #isSettled(): boolean {
     const now = monotonic();

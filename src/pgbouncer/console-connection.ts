@@ -15,7 +15,10 @@ export interface ConsoleOptions {
   readonly password: string;
   /** The database name of the admin console: `pgbouncer`. */
   readonly database: string;
-  /** The time limit for a command, including the login (pgbouncer-timeout). For PAUSE, it covers only the login. */
+  /**
+   * The option pgbouncer-timeout: the time limit for logging in to the console and running one command. For PAUSE, the
+   * limit applies only to the login.
+   */
   readonly timeout: Milliseconds;
   /**
    * PAUSE would interrupt PgBouncer's logins to PostgreSQL, so pgcm first waits for them to finish. This is the time
@@ -83,7 +86,7 @@ export class ConsoleConnection {
       const { rows } = await this.#client.query<Row>(command);
       return rows;
     } catch (error) {
-      // After a FATAL error PgBouncer closes the connection.
+      // Keep the connection only if the severity is ERROR. After FATAL, PgBouncer closes the connection anyway.
       const isAnswer = error instanceof Error && 'severity' in error && error.severity === 'ERROR';
       if (!isAnswer) this.destroy();
       throw consoleError(
@@ -121,7 +124,8 @@ function clientOn(socket: Socket, options: ConsoleOptions): Client {
     port,
     user,
     database,
-    // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
+    // The password may be empty. Given an empty string, the `pg` library would use PGPASSWORD or ~/.pgpass instead.
+    // Passing a function prevents this fallback.
     password: () => password,
     // Ignore PGSSLMODE, because a unix socket has no TLS.
     ssl: false,

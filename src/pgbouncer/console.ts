@@ -4,7 +4,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../util/deadline
 import { inLanes } from '../util/lanes.js';
 import { ConsoleClient, socketPath, type ConsoleOptions, type Row } from './console-connection.js';
 
-/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND is in effect, or still waits for transactions. */
+/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND has completed or is still waiting for transactions. */
 const ALREADY_PAUSED = 'already suspended/paused';
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -24,8 +24,8 @@ const LOGIN_WAIT = 250;
 const RECEIVED_AFTER = 100;
 
 /**
- * How many PAUSE commands for single databases run at the same time. Each command needs its own admin connection,
- * because PAUSE blocks until the open transactions have ended.
+ * The maximum number of `PAUSE <database>` commands that run at the same time. Each command needs its own admin
+ * connection, because PAUSE blocks until the open transactions have ended.
  */
 const PAUSES_AT_ONCE = 8;
 
@@ -189,7 +189,7 @@ export class PgBouncer implements Bouncer {
   /**
    * Waits for the completion of a PAUSE that was sent on another admin connection. The answer "already paused" is not
    * enough, because that PAUSE may still be waiting for transactions. The PAUSE is complete when sv_active and
-   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer uses the same condition to complete a PAUSE.
+   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer itself waits for this condition before it answers a PAUSE.
    */
   async #untilDrained(signal: AbortSignal): Promise<void> {
     for (;;) {

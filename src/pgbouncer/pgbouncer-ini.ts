@@ -95,9 +95,9 @@ function checkHosts(text: string, file: string): void {
 }
 
 /**
- * Guesses from the template which databases might point to the primary. pgcm uses this guess until this process has
- * written pgbouncer.ini once. A database that normally points to a standby can fall back to the primary when there is
- * no standby. So the guess includes such databases too.
+ * Guesses from the template which databases might point to the primary. The guess is needed only between the start of
+ * pgcm and its first write of pgbouncer.ini. A database that normally points to a standby can fall back to the primary
+ * when there is no standby. So the guess includes such databases too.
  */
 function guessScope(template: Template): PauseScope {
   const { host, members } = sampleView();
@@ -109,7 +109,7 @@ function guessScope(template: Template): PauseScope {
 function scopeOf(all: readonly PrimaryDatabases[]): PauseScope {
   if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
   const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
-  // If pgbouncer.ini itself has no database that points to the primary, such databases are probably in an %include
-  // file. pgcm does not read included files, so it cannot tell which databases to pause. It pauses all of them.
+  // If no database in pgbouncer.ini points to the primary, the primary's databases are probably in an %include file.
+  // pgcm does not read included files, so it cannot tell which databases to pause. It pauses all of them.
   return names.size === 0 ? 'all' : [...names];
 }

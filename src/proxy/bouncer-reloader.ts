@@ -107,9 +107,9 @@ export function findMismatch(
     return wrong && `its database ${wrong.name}, created from the entry *, points to ${describeHost(wrong)}`;
   }
   if (leads.databases.size > 0) return undefined;
-  // The config file itself defines no database that points to the primary. Assume that an %include file defines such a
-  // database. pgcm does not read included files. Instead, it checks that at least one row of SHOW DATABASES points to
-  // the primary.
+  // At this point, no database in the config file points to the primary. Such a database may be defined in an %include
+  // file, but pgcm does not read included files. So only check that at least one row of SHOW DATABASES points to the
+  // primary.
   const found = databases.some(({ host }) => host?.split(',').includes(address) === true);
   return found ? undefined : 'none of its databases points to the primary';
 }

@@ -45,8 +45,8 @@ export class ClientList implements Service {
   #failures = 0;
   /**
    * Whether PgBouncer has read the current file. The proxy sends RELOAD to PgBouncer at startup, so this field starts
-   * as true. A second RELOAD would be needless, and can cause errors for clients: see
-   * docs/decisions/0004-login-retry.md.
+   * as true. If it started as false, this class would send a needless second RELOAD, which can cause errors for
+   * clients: see docs/decisions/0004-login-retry.md.
    */
   #isLoaded = true;
 

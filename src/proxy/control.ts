@@ -17,9 +17,9 @@ export interface ControlOptions {
 }
 
 /**
- * Handles the requests that the local `pgcm supervise` forwards to the proxy's unix socket. This class does not check
- * permissions. Only the proxy's system user and group can connect to the socket. Also, `pgcm supervise` has already
- * checked that the original caller is allowed to pause clients.
+ * Handles the requests that the local `pgcm supervise` forwards to the proxy's unix socket. This class needs no
+ * permission checks, because only the proxy's system user and group can connect to the socket. Also, `pgcm supervise`
+ * has already checked that the original caller is allowed to pause clients.
  */
 export class ProxyControl implements Pick<NodeService, 'healthCheck' | 'pause' | 'resume'> {
   readonly #options: ControlOptions;

@@ -64,7 +64,7 @@ export interface HoldParts {
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
 }
 
-/** `pgcm proxy` without its control socket and its HTTP server. */
+/** The parts of `pgcm proxy`, except for its control socket and its HTTP server. */
 export interface ProxyDaemon {
   readonly services: readonly Service[];
   readonly control: ProxyControl;
@@ -78,8 +78,8 @@ export interface ProxyDaemon {
 const HOLD_TIMEOUT: Milliseconds = 30_000;
 
 /**
- * How long a health check waits for each PgBouncer. Keep this shorter than the time that `pgcm supervise` waits for the
- * result (PROXY_TIMEOUT in node/local-bouncers.ts).
+ * When `pgcm supervise` asks for a health check, the proxy waits this long for each PgBouncer. Keep this value below
+ * PROXY_TIMEOUT (node/local-bouncers.ts), or `pgcm supervise` may give up before the proxy answers.
  */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 

@@ -48,7 +48,7 @@ export const HOLD = 'hold';
 
 const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
 
-/** How long to delay the first probe after a switchover, so that clients can log in first. */
+/** After a switchover, the first probe waits this long, so that its login does not compete with the waiting clients. */
 const FIRST_PROBE_DELAY: Milliseconds = 500;
 
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
@@ -75,7 +75,10 @@ export class HoldWatch implements Service {
    * identifies the route at that time. A successful probe clears this field.
    */
   #pausedByOthers: { readonly since: Milliseconds; readonly revision: Revision } | undefined;
-  /** The route to the lost primary. Undefined while the primary works. Also undefined if pausing PgBouncer failed. */
+  /**
+   * The route to the lost primary. Undefined while the primary works. If PgBouncer cannot be paused, no hold begins,
+   * and this field is reset to undefined.
+   */
   #lost: Route | undefined;
   /**
    * The route that was probed last. This field is not updated while a switchover or the failover API has paused the
@@ -109,7 +112,7 @@ export class HoldWatch implements Service {
    * probes the primary afterwards.
    */
   onHangUp(address: Address): void {
-    // After a switchover, the old primary stops and closes its connections. This says nothing about the new primary.
+    // Only the current primary matters. After a switchover, it is normal that the old primary closes its connections.
     if (address !== this.#followed?.address) return;
     this.#hasHungUp.set(true);
     this.#trouble.now();
@@ -151,7 +154,7 @@ export class HoldWatch implements Service {
   async #checkPrimary(route: Route, signal: AbortSignal): Promise<void> {
     const isAfterSwitchover = await this.#follow(route, signal);
     const { value: state } = this.state;
-    // When hold-timeout expires, the pause manager resumes PgBouncer by itself. `#onTimeout` only records that.
+    // When hold-timeout expires, the pause manager resumes PgBouncer by itself. So only record the timeout here.
     if (state.kind === 'held' && monotonic() >= state.since + this.#options.timeout)
       this.#onTimeout(state.since, state.why);
     const finding = await this.#probe(route, isAfterSwitchover ? FIRST_PROBE_DELAY : 0, signal);
@@ -217,7 +220,7 @@ export class HoldWatch implements Service {
         log.error(events.holdFailed, { error }, text);
       return;
     }
-    // Other parts of the proxy read this state, so set it only after the clients are held.
+    // The proxy reports this state in etcd and in its metrics. Do not report `held` before PgBouncer is really paused.
     this.state.set({ kind: 'held', since, why });
     this.#problems.settle('hold');
     const left = Math.round(Math.max(0, since + timeout - monotonic()));
@@ -249,10 +252,10 @@ export class HoldWatch implements Service {
 
   /**
    * If the route has changed, ends the hold and closes the connections to the old primary. The old primary may be cut
-   * off from the other members, but still reachable from this host. It would then keep answering queries on any
-   * connection that stays open. After a planned switchover, no connections to the old primary are left, so there is
-   * nothing to close.
-   * @returns whether this is a new route after a planned switchover
+   * off from the other members, but still reachable from this host. If the connections stayed open, clients would keep
+   * using the old primary. After a planned switchover, no connections to the old primary are left, so there is nothing
+   * to close.
+   * @returns true if the route has changed because of a planned switchover
    */
   async #follow(route: Route, signal: AbortSignal): Promise<boolean> {
     const old = this.#followed;

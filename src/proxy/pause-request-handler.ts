@@ -26,7 +26,7 @@ export interface PauseRequestHandlerOptions {
    */
   readonly probe: RouteProbe | undefined;
   readonly log: Log;
-  /** The time between two probes after a pause request has disappeared from etcd; by default 250 ms. */
+  /** The time between two checks by `probe`; by default 250 ms. */
   readonly probeInterval?: Milliseconds;
 }
 
@@ -41,14 +41,14 @@ const REQUEST_CHANGED = new PgcmError('aborted', 'the pause request has changed'
 
 const EXPIRED = 'the pause has expired, so the clients continue';
 
-/** What pgcm last read from etcd. `request` is undefined if etcd contains no request. */
+/** The result of the last read from etcd. `request` is undefined if etcd contains no request. */
 interface Reading {
   readonly request: PauseRequest | undefined;
   readonly at: Milliseconds;
 }
 
 interface SeenRequest {
-  /** When the pause expires, on the monotonic clock. Later updates of the same request do not change this time. */
+  /** The expiry time of the pause, on the monotonic clock. Later updates of the request do not change this time. */
   readonly endsAt: Milliseconds;
   /** True once the attempt to pause has succeeded or failed. The proxy does not retry a failed pause. */
   isDecided: boolean;
@@ -139,7 +139,8 @@ export class PauseRequestHandler implements Service {
     if (phase === 'pause') await this.#hold(request, signal);
     if (phase === 'release') await this.#release(request, signal);
     if (phase === 'abort') await this.#letGo(id, signal);
-    // Earlier switchovers may have left pauses behind. End those old pauses, unless the new pause has just failed.
+    // The current request replaces any pauses that earlier switchovers have left behind, so end those old pauses. But
+    // if the new pause has failed, keep the old ones: ending them could resume the clients too early.
     if (phase === 'pause' && !this.#isHeld(id)) return;
     for (const other of this.#heldIds()) if (other !== id) await this.#letGo(other, signal);
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
@@ -211,8 +212,8 @@ export class PauseRequestHandler implements Service {
   }
 
   /**
-   * Called when etcd contains no request. If clients are still paused, this means that `pgcm failover` has died or lost
-   * its lock in etcd. The clients continue as soon as one of these is true:
+   * Called when etcd contains no request. etcd deletes the request if `pgcm failover` dies or loses its lock, so
+   * clients may still be paused. They continue as soon as one of these is true:
    * - PgBouncer uses the route that the switchover requested.
    * - A probe shows that the primary accepts writes.
    */

@@ -5,9 +5,9 @@ import type { ProbeFinding } from '../domain/route-probe.js';
 import { LogOnce } from '../util/log-once.js';
 
 const NEVER_ANSWERED =
-  'no PostgreSQL has answered the probe since pgcm proxy was started. Until a probe gets an answer, a loss of the primary ' +
-  'would make clients fail instead of wait. Check probe-port and probe-user. Also check that no firewall blocks ' +
-  'probe-port between this host and the Postgres nodes';
+  'no PostgreSQL has answered the probe since pgcm proxy was started. Until the first answer, the proxy cannot ' +
+  'detect a lost primary. If the primary is lost now, clients will get errors instead of waiting. Check probe-port ' +
+  'and probe-user. Also check that no firewall blocks probe-port between this host and the Postgres nodes';
 
 const WRITE_CHECK_FAILED =
   'PostgreSQL answers, but the probe cannot find out whether PostgreSQL accepts writes. If PostgreSQL becomes read-only, ' +
@@ -16,10 +16,11 @@ const WRITE_CHECK_FAILED =
 
 /**
  * The proxy regularly tests the primary with a connection of its own (a probe). This class decides whether an
- * unanswered probe means that the primary is lost. If the option `probe-port` is wrong, or a firewall lets only
- * PgBouncer through, no probe ever gets an answer. The proxy would then hold all clients until `hold-timeout` expires,
- * although the primary is healthy. To avoid this, the proxy ignores unanswered probes until it has received its first
- * answer.
+ * unanswered probe means that the primary is lost.
+ *
+ * Probes can fail even though PgBouncer reaches the primary: the option `probe-port` may be wrong, or a firewall may
+ * block them. The proxy would then hold all clients until `hold-timeout` expires, although the primary is healthy. To
+ * avoid this, the proxy ignores unanswered probes until it has received its first answer.
  */
 export class ProbeCheck {
   readonly #log: Log;
@@ -39,7 +40,7 @@ export class ProbeCheck {
           this.#log.warn(events.probeError, { address, error: finding.why }, NEVER_ANSWERED);
         return this.#wasAnswered;
       case 'rejects':
-        // PostgreSQL answered, but rejected the connection before checking the probe's credentials.
+        // PostgreSQL is starting or stopping. That is an answer, but the probe could not test whether writes work.
         this.#settle(address, 'answer');
         break;
       case 'accepts':

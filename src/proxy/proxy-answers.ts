@@ -12,7 +12,7 @@ export interface ProxyAnswersParts {
     readonly published: Route | undefined;
     readonly verifiedAt: Milliseconds | undefined;
   };
-  /** Why the clients of this host's PgBouncers are paused now. */
+  /** Returns the reasons why the clients of this host's PgBouncers are currently paused. */
   readonly reasons: () => readonly string[];
 }
 

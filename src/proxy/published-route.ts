@@ -43,7 +43,7 @@ export class PublishedRoute {
     ];
   }
 
-  /** When this process first heard of the newest route, on the monotonic clock. */
+  /** The time (on the monotonic clock) at which this process first saw the newest route. */
   get since(): Milliseconds | undefined {
     return this.#since;
   }
@@ -69,8 +69,8 @@ export class PublishedRoute {
   }
 
   /**
-   * Called after etcd was restored from a backup. The backup may name an earlier primary. So PgBouncer keeps pointing
-   * to the same server until `pgcm supervise` has published the route again.
+   * Called after etcd was restored from a backup. The backup may name an earlier primary. So the proxy keeps its
+   * current route until `pgcm supervise` has published the route again.
    *
    * The restore has also rewound etcd's revision counter. A new route could have a lower revision than the proxy's
    * current route, and would then be ignored as stale. So the proxy lowers the revision of its current route.

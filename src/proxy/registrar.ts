@@ -57,7 +57,8 @@ export class Registrar implements Service {
         {
           name: registration.name,
           run: async (on) => {
-            // A proxy that starts during a switchover registers only after it has tried to pause its clients.
+            // Do not publish the first state yet. The proxy must first check etcd for a switchover's pause request.
+            // If there is one, the proxy must also try to pause its clients.
             await Promise.race([requests.ready, untilAborted(on)]);
             await Promise.all([this.#publishForever(on), registration.run(on)]);
           },
@@ -80,7 +81,7 @@ export class Registrar implements Service {
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
       // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
-      // While a PgBouncer is down, also inspect it each time the proxy tries to point it to the primary.
+      // The proxy keeps trying to send the primary's address to such a PgBouncer. So inspect again after each attempt.
       await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
     }
   }

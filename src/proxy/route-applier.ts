@@ -22,7 +22,7 @@ import { logStaleTemplate, type RouteViews } from './route-views.js';
 /** A route is the published address of the primary. It is verified once every PgBouncer on this host uses it. */
 export interface VerifiedRoute {
   readonly route: Route;
-  /** When the proxy verified the route, as an RFC 3339 timestamp. For display only. */
+  /** The time at which the proxy verified the route, as an RFC 3339 timestamp. For display only. */
   readonly at: string;
 }
 
@@ -69,14 +69,14 @@ export interface RouteApplierOptions {
 
 /**
  * The delay between attempts to apply a route. An attempt can fail because PgBouncer is down or the disk is failing.
- * Once the problem is fixed, the proxy must apply the route within 5 s. So the delay is capped at 3 s, even if the
- * option pgbouncer-retry-interval is longer. The retry itself takes only a few milliseconds.
+ * Once the problem is fixed, the proxy must apply the route within 5 s. An attempt takes only a few milliseconds, so a
+ * delay of 3 s is short enough. The delay never exceeds 3 s, even if the option pgbouncer-retry-interval is longer.
  */
 const BACKOFF: Backoff = { min: 200, max: 3_000 };
 
 /**
- * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route. For example, a PgBouncer
- * may have been restarted since the last check.
+ * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route. A PgBouncer can change
+ * without the proxy's knowledge, for example when someone restarts it.
  */
 const LOOK_INTERVAL: Milliseconds = 3_000;
 

@@ -11,7 +11,7 @@ import { LogOnce } from '../util/log-once.js';
 export interface ReplicaRules {
   /** The max-replica-lag option, in bytes. */
   readonly maxLag: number;
-  /** The replica-fallback option: what the template variable Replicas contains while no standby is healthy. */
+  /** The replica-fallback option. It says where read-only clients are sent while no standby is healthy. */
   readonly fallback: ReplicaFallback;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;
@@ -42,13 +42,13 @@ export class RouteViews {
     const view = routeView(host, topology, this.#health, fallback, allows);
     for (const error of view.refused) {
       if (this.#problems.isNew('members', error))
-        this.#log.warn(events.badValue, { error }, 'pgcm does not write this member to any config file');
+        this.#log.warn(events.badValue, { error }, 'pgcm leaves this member out of all config files');
     }
     return view;
   }
 }
 
-/** @param error why the template on disk is unusable, or undefined if it is valid */
+/** Logs `error`, which says why the template on disk is unusable. `error` is undefined if the template is valid. */
 export function logStaleTemplate(error: string | undefined, problems: LogOnce, log: Log): void {
   if (error === undefined) problems.settle('template');
   else if (problems.isNew('template', error)) {

@@ -19,8 +19,9 @@ export interface TroubleWatchOptions {
 const INTERVAL: Milliseconds = 1_000;
 
 /**
- * Looks for signs that the primary is in trouble: `pgcm supervise` has reported in etcd that the primary is lost, or
- * clients wait while PgBouncer has no connection to a server.
+ * Calls `onTrouble` at either of these signs that the primary is in trouble:
+ * - `pgcm supervise` has reported in etcd that the primary is lost.
+ * - Clients are waiting, and PgBouncer has no connection to PostgreSQL.
  */
 export class TroubleWatch implements Service {
   readonly name = 'trouble-watch';

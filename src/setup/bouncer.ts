@@ -55,6 +55,7 @@ export async function startBouncer(
   if (await isReady()) return system.enable('pgcm-proxy');
 
   // Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet.
+  // Move that configuration aside, and let the proxy write a new one.
   if ((await system.read(INI)) !== undefined) await rename(INI, `${INI}.before-pgcm`);
   await system.write(USERS, `"pgbouncer" "${password}"\n`, file);
   await system.enable('pgcm-proxy');

@@ -113,7 +113,8 @@ export function etcdSettings({ host: { name, address }, members, state }: EtcdSt
     PEER_KEY_FILE: places.key,
     PEER_TRUSTED_CA_FILE: places.ca,
     PEER_CLIENT_CERT_AUTH: 'true',
-    // Application hosts have certificates from the same CA as database hosts, but must not become etcd members.
+    // Only database hosts may become etcd members. The CA also signs the certificates of application hosts, so etcd
+    // must check the certificate's common name (CN) too.
     PEER_CERT_ALLOWED_CN: DATABASE_HOST,
     // Disable etcd's HTTP gateway. The gateway logs in with etcd's own certificate, so every client of the gateway
     // would get full access.

@@ -96,7 +96,7 @@ export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean>
 export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void> {
   const admin = new EtcdAdmin(etcd);
   await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
-  // etcd requires a user with the name root. Nobody has a certificate with this name.
+  // etcd requires a user with the name root. Nobody can log in as root, because no certificate has this name.
   for (const user of ['root', DATABASE_HOST]) await admin.addUser(user, 'root', signal);
   await admin.enableAuthentication(signal);
 }
@@ -176,7 +176,7 @@ async function addMember(etcd: Etcd, given: InitOptions): Promise<boolean> {
 
 /**
  * Promotes the etcd learner, if there is one, to a voting member. etcd refuses this while the learner is still catching
- * up, and for a few seconds after a membership change.
+ * up, and for a few seconds after a membership change. So the caller must retry.
  */
 async function letLearnerVote(members: readonly EtcdMember[], given: InitOptions): Promise<void> {
   const learner = members.find(({ isLearner }) => isLearner);

@@ -11,14 +11,14 @@ export interface Host {
 }
 
 /**
- * Used to find the default IP route. This address is reserved for documentation (RFC 5737), so only the default route
- * leads to it.
+ * A destination that the kernel reaches through the default IP route. RFC 5737 reserves this address for documentation,
+ * so no real network should have a more specific route for it.
  */
 const DEFAULT_ROUTE_TARGET = '192.0.2.1';
 
 /**
- * Finds the address at which other hosts reach this host. Debian maps the name of the host to 127.0.1.1, so resolving
- * the name does not help.
+ * Finds the address at which other hosts reach this host. Resolving the host name does not help: on Debian, the name
+ * resolves to the loopback address 127.0.1.1.
  * @param towards the address of another host in the cluster's network
  */
 export async function ownAddress(towards: string = DEFAULT_ROUTE_TARGET): Promise<string> {
@@ -43,8 +43,8 @@ export function ownAddresses(): readonly string[] {
 }
 
 /**
- * Returns the local address from which this host reaches `host`, or undefined if there is no route. To find the
- * address, this function connects a UDP socket, which sends no packet.
+ * Returns the local address from which this host reaches `host`, or undefined if there is no route. Connecting a UDP
+ * socket makes the kernel choose this address, without sending a packet.
  */
 async function addressTowards(host: string): Promise<string | undefined> {
   const socket = createSocket('udp4');

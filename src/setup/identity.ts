@@ -57,8 +57,8 @@ export async function signOwnCertificate(
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, worldReadable);
   await system.write(places.postgresKey, key, onlyPostgres);
-  // Write this file last, because the check above skips all work if this file is up to date. If this run is interrupted
-  // earlier, the next run writes all files again.
+  // Write `postgresCert` last, because this function returns early once that file is up to date. With this order, an
+  // interrupted run does no harm: the next run writes all files again.
   await system.write(places.postgresCert, cert, worldReadable);
   return true;
 }

@@ -27,7 +27,7 @@ export interface InitOptions {
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
- * @param data the path of an existing data directory to take over, or an empty string to create a new one
+ * `data` is the path of an existing data directory that pgcm takes over. If `data` is '', pgcm creates a new directory.
  */
 export async function initSteps(given: InitOptions, data: string): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;

@@ -36,7 +36,8 @@ export async function findAuthority(host: string, token: Token, signal: AbortSig
 
 function peerChain(host: string, signal: AbortSignal): Promise<readonly string[]> {
   return new Promise((resolve, reject) => {
-    // This connection only reads certificates, so it does not need to verify the server.
+    // The server cannot be verified yet, because this host does not have the cluster's CA certificate. Skipping the
+    // verification is safe: this connection sends no secret, and only reads the server's certificates.
     const socket = connect({ host, port: ports.join, rejectUnauthorized: false }, () => {
       const chain: string[] = [];
       let next: Partial<ReturnType<typeof socket.getPeerCertificate>> | undefined =

@@ -7,7 +7,7 @@ const version = z.string().regex(/^[\d.]+$/);
 /** The client URLs of etcd. Empty if the cluster uses an external etcd, which pgcm did not create. */
 const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
 
-/** What a new host sends to `/join`. */
+/** The request that a new host sends to `/join`. */
 export const joinRequest = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('database'),
@@ -48,7 +48,7 @@ export const appAnswer = z.object({
 export type AppAnswer = z.infer<typeof appAnswer>;
 
 /**
- * What an application host sends to `/renew` to get a new certificate. The host authenticates with its current
+ * An application host sends this request to `/renew` to get a new certificate. The host authenticates with its current
  * certificate.
  */
 export const renewRequest = z.object({ publicKey: pem });

@@ -62,7 +62,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
       },
       (error: unknown) => {
         say(`${from}: refused: ${describeError(error)}`);
-        // The client sees only `forbidden` and `refused` errors. Other errors could leak details about this host.
+        // Send the client only `forbidden` and `refused` errors. Other errors could leak details about this host.
         const isForClient =
           error instanceof PgcmError && (error.code === 'forbidden' || error.code === 'refused');
         const told = isForClient
@@ -132,7 +132,8 @@ async function admit(
 
 /**
  * Reads the PostgreSQL configuration files that a new database host needs.
- * @param configFile the path of postgresql.conf, or '' if that file is in the data directory. In that case, the
+ *
+ * `configFile` is the path of postgresql.conf. It is '' if the configuration is inside the data directory. Then the
  * result is empty, because the new host gets a copy of the data directory anyway.
  */
 async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {

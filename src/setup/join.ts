@@ -40,7 +40,7 @@ async function askToJoin<T extends { readonly endpoints: readonly string[] }>(
   throw new PgcmError(
     'refused',
     needsOwn
-      ? `this cluster uses an etcd that pgcm did not create. Run the command again with --etcd-endpoints and the other etcd options. Their values are in ${places.config} on ${via}`
+      ? `this cluster uses an etcd that pgcm did not create. Run the command again with --etcd-endpoints and the other etcd options. Copy the values for these options from ${places.config} on ${via}`
       : 'pgcm runs the etcd of this cluster, and knows its address. Remove the etcd options from the command',
   );
 }

@@ -55,7 +55,7 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions)
   await until(`removing ${name} from the members of etcd`, 60_000, isRemoved, 'See: pgcm status', signal);
 }
 
-/** The steps of `pgcm leave`. @param data the path of the data directory, or '' on an application host */
+/** Returns the steps of `pgcm leave`. `data` is the path of the data directory, or '' on an application host. */
 export function leaveSteps(given: LeaveOptions, data: string, system: System): readonly Step[] {
   const { etcd, isExternalEtcd, signal } = given;
   const off = (...units: readonly string[]): Promise<string> =>

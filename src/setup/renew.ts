@@ -40,7 +40,8 @@ export async function renew(given: Renewal): Promise<void> {
     await system.write(places.reloadPending, '', worldReadable);
     say('this host has a new certificate, which is valid for a year');
   }
-  // If a reload fails, the marker file `places.reloadPending` stays, so the next run tries again.
+  // The file `places.reloadPending` means that the new certificate has not been loaded yet. If a reload below fails,
+  // the file stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
   // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
   if (authority !== undefined) {

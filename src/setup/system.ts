@@ -17,7 +17,7 @@ export const worldReadable: Access = { owner: 'root:root', mode: 0o644 };
 /** Readable by the group pgcm. On Debian, PgBouncer and PostgreSQL run as the user postgres, which is in this group. */
 export const groupReadable: Access = { owner: 'root:pgcm', mode: 0o640 };
 export const onlyPostgres: Access = { owner: 'postgres:postgres', mode: 0o600 };
-/** Readable only by the join service, which admits new hosts. Keeps secrets away from PostgreSQL. */
+/** Readable only by the join service, which admits new hosts. For secrets that the user postgres must not read. */
 export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };
 
 export interface RunOptions {

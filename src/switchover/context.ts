@@ -29,7 +29,10 @@ export interface SwitchoverOptions extends CheckOptions {
   /** With `skip`, pgcm does not run a checkpoint. */
   readonly checkpointTimeout: Milliseconds | 'skip';
   readonly resumeTimeout: Milliseconds;
-  /** How long the cluster manager may take to accept a move request. The limit also applies to removing the request. */
+  /**
+   * How long the cluster manager may take to accept a request to move the primary. After the move, pgcm asks the
+   * cluster manager to remove the request. That call has the same time limit.
+   */
   readonly moveTimeout: Milliseconds;
   /** How long the chosen standby (the target) may take to be promoted and accept writes. */
   readonly promoteTimeout: Milliseconds;
@@ -61,7 +64,7 @@ export type Move =
   | { readonly kind: 'done'; readonly target: Located; readonly route: Route };
 
 export interface Pausing {
-  /** When pgcm began to pause the clients, on the monotonic clock. */
+  /** The time (on the monotonic clock) at which pgcm began to pause the clients. */
   readonly since: Milliseconds;
   /** The route (the primary's address) that etcd held before the move. */
   readonly from: Route;
@@ -88,7 +91,7 @@ export interface Plan {
   readonly exempt: ReadonlySet<string>;
 }
 
-/** What the steps of one switchover share. */
+/** The state that all steps of one switchover share. */
 export interface SwitchoverContext extends SwitchoverPorts {
   readonly options: SwitchoverOptions;
   readonly holder: LockHolder;
@@ -133,6 +136,6 @@ export function newContext(
 }
 
 export function planOf({ plan }: SwitchoverContext): Plan {
-  if (plan === undefined) throw new PgcmError('internal', 'there is no plan before the check');
+  if (plan === undefined) throw new PgcmError('internal', 'the step `check` has not made a plan yet');
   return plan;
 }

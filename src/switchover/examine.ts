@@ -13,9 +13,9 @@ import { formatDuration } from '../util/durations.js';
 import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
 
 /**
- * The time limit for inspecting a node. It is higher than the limit for a health check, because an inspection also
- * checks that each standby still answers its walsender. That can take about 2 s. Inspections normally run before the
- * pause, so clients do not notice this delay.
+ * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
+ * each standby to reply to the primary. This wait can take about 2 s. Inspections normally run before clients are
+ * paused, so clients do not notice the delay.
  */
 export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
   return healthCheckTimeout + 3_000;
@@ -39,8 +39,8 @@ export async function examine(context: SwitchoverContext, signal: AbortSignal): 
 }
 
 /**
- * These findings mean that a proxy or node may be unable to pause its clients. With --force, the switchover does not
- * wait for such a proxy or node.
+ * The kinds of findings that mark a proxy or node as possibly unable to pause its clients. With --force, the switchover
+ * does not wait for such a proxy or node to pause.
  */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 

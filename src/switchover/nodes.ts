@@ -38,7 +38,7 @@ const RETRY_INTERVAL: Milliseconds = 100;
 /**
  * Retries a request as long as it fails with `unavailable`. The retries bridge short outages, such as a restart of
  * `pgcm supervise` (up to a second). Use this function only for idempotent requests.
- * @param signal if it is aborted, the retries end, and the last error is thrown
+ * If `signal` is aborted, this function stops retrying and throws the last error.
  */
 export async function retryRequest<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
   for (;;) {

@@ -15,7 +15,7 @@ export const exitStatus = {
 export interface Outcome {
   readonly name: keyof typeof exitStatus | 'interrupted';
   readonly status: number;
-  /** The result, and the state of the cluster afterwards. */
+  /** Tells the user how the switchover ended, and what state the cluster is in now. */
   readonly message: string;
 }
 

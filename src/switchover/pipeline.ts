@@ -49,7 +49,7 @@ export interface Step<C> {
    */
   readonly timeout?: (context: C) => Milliseconds;
   /**
-   * @param signal aborted if the user presses Ctrl-C or pgcm loses the failover lock. The signal of a clean-up step
+   * @param signal is aborted if the user presses Ctrl-C or pgcm loses the failover lock. The signal of a clean-up step
    * (see `cleanup`) is never aborted.
    */
   run(context: C, signal: AbortSignal): Promise<void>;
@@ -89,12 +89,12 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
 }
 
 /**
- * Runs the steps in order. If a clean-up step fails, the remaining steps still run. If any other step fails, they are
- * skipped. At the end, the pipeline runs every undo that is still registered, even if some undos fail. The undo that
- * resumes the clients runs first. The other undos follow in reverse step order.
+ * Runs the steps in order. If a step fails, the remaining steps are skipped. The exception is a failed clean-up step,
+ * which does not stop the pipeline. At the end, the pipeline runs every undo that is still registered, even if some
+ * undos fail. The undo that resumes the clients runs first. The other undos follow in reverse step order.
  *
  * @param signal aborts the current step. Clean-up steps ignore this signal.
- * @param onStep called each time a step begins. It receives that step and all later steps.
+ * @param onStep is called each time a step begins. It receives that step and all later steps.
  */
 export async function runPipeline<C>(
   steps: readonly Step<C>[],

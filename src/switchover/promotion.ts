@@ -13,14 +13,16 @@ const PROBE_INTERVAL: Milliseconds = 10;
 const PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /**
- * The longest time that the target (the future primary) waits before it answers an early probe. An early probe asks
- * whether the target accepts writes, while pgcm is still waiting for the new route in etcd. The target answers as soon
- * as it is promoted.
+ * While pgcm waits for the new route in etcd, it already asks the target (the future primary) whether it accepts
+ * writes. Such a request is an "early probe". The target delays its answer until it is promoted, but at most this long.
  */
 const EARLY_WAIT: Milliseconds = 2_000;
 const EARLY_INTERVAL: Milliseconds = 30;
 
-/** When the new route arrives, pgcm probes the target again, unless an early probe succeeded at most this long ago. */
+/**
+ * A successful early probe stays valid for this long. If the new route arrives within this time, pgcm does not probe
+ * the target again.
+ */
 const PROBE_MAX_AGE: Milliseconds = 500;
 
 /** Waits until etcd names the target as primary, and the target accepts writes. @returns the new route */

@@ -70,7 +70,7 @@ export function describePause(
 export function describeReport(report: SwitchoverReport): string {
   const { outcome, status, message, from, to, steps, findings, forced, pause } = report;
   const reasons = findings.filter((finding) => message.includes(describeFinding(finding)));
-  // The output lists the findings further down, so the first line need not repeat them.
+  // If `message` quotes findings, leave it out of the first line, because all findings are listed further down.
   const reason = reasons.length > 0 ? 'see the reasons below' : message;
   const lines = [`${outcome} (exit status ${status}): ${reason}`];
   if (from !== undefined && to !== undefined) lines.push(`  from ${from.name} to ${to.name}`);

@@ -16,10 +16,14 @@ import { pause } from './steps/pause.js';
 import { rejoin } from './steps/rejoin.js';
 
 /**
- * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here. If `migrate` or an
- * earlier step fails, pgcm undoes every step that has begun. The undo actions are `release`, `unmigrate` and `unlock`.
- * A successful switchover must run these three actions too. `undoing(step)` turns the undo action of `step` into a
- * regular step.
+ * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here.
+ *
+ * If `migrate` or an earlier step fails, pgcm undoes every step that has begun. Three steps have an undo action:
+ * - `pause` has `release`, which resumes the clients.
+ * - `migrate` has `unmigrate`, which removes the move request from the cluster manager.
+ * - `lock` has `unlock`, which frees the failover lock.
+ *
+ * A successful switchover needs the same clean-up. So the list includes these actions as regular steps: `undoing(...)`.
  */
 export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   check,
@@ -71,9 +75,9 @@ export async function runSwitchover(
 }
 
 /**
- * Called after Ctrl-C, or when the failover lock is lost. Once the move of the primary has begun, the switchover
- * continues anyway. This function then logs a warning with the maximum remaining time. Before the move, the switchover
- * simply stops, so this function logs nothing.
+ * Called after Ctrl-C, or when the failover lock is lost.
+ * - If the move of the primary has not begun, the switchover stops. No warning is needed.
+ * - If the move has begun, the switchover continues. This function logs a warning with the maximum remaining time.
  */
 function warnIfSwitchoverContinues(
   context: SwitchoverContext,
@@ -82,7 +86,7 @@ function warnIfSwitchoverContinues(
 ): void {
   const { move, log, options } = context;
   if (move.kind === 'not-begun') return;
-  // The sum includes one etcd-timeout for storing the report at the end.
+  // Add up the timeouts of the unfinished steps, plus one etcd-timeout for storing the report at the end.
   const most = unfinished.reduce((sum, { timeout }) => sum + (timeout?.(context) ?? 0), options.etcdTimeout);
   const names = unfinished.map(({ name }) => name).join(', ');
   const what =
@@ -90,12 +94,12 @@ function warnIfSwitchoverContinues(
       ? `the primary has been moved, and pgcm will still run the remaining steps (${names})`
       : 'pgcm is already moving the primary and will finish, because a move must not stop half-way';
   const next = hasCode(reason, 'lock-lost')
-    ? 'without the failover lock, the nodes refuse the remaining requests'
+    ? 'but the failover lock is lost, so the nodes will refuse further requests from this switchover'
     : 'a second Ctrl-C kills pgcm immediately';
   log.warn(
     events.failoverInterrupted,
     { reason: describeError(reason), step: unfinished[0]?.name, at_most: formatDuration(most) },
-    `${what}; ${next}; if pgcm cannot finish, paused clients continue after pause-expiry, or as soon as you run: pgcm cleanup`,
+    `${what}; ${next}; if pgcm cannot finish, clients stay paused until the pause-expiry timeout; to resume them sooner, run: pgcm cleanup`,
   );
 }
 

@@ -3,8 +3,8 @@ import { abortError, runWithDeadline } from '../util/deadline.js';
 import { Latest } from '../util/latest.js';
 
 /**
- * Watches a value in etcd. Opening a watch takes two round trips, so a switchover opens its watches before it pauses
- * clients.
+ * Watches a value in etcd. Opening a watch takes two round trips to etcd. To keep this time out of the pause, a
+ * switchover opens its watches before it pauses clients.
  */
 export class Watched<T> {
   readonly #what: string;
@@ -31,7 +31,7 @@ export class Watched<T> {
 
   /**
    * Calls `test` with the newest value, now and after each change. Returns the first result that is not undefined.
-   * @throws the error that `test` throws, or an error with the signal's reason after an abort
+   * @throws PgcmError if `signal` is aborted. Errors from `test` are rethrown.
    */
   async until<R>(test: (value: T) => R | undefined, signal: AbortSignal): Promise<R> {
     for (;;) {

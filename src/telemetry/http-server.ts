@@ -152,7 +152,7 @@ function send(request: IncomingMessage, response: ServerResponse, { status, type
     'content-length': Buffer.byteLength(body),
     'cache-control': 'no-store',
     ...(status === 405 ? { allow: 'GET, HEAD' } : {}),
-    // After refusing a request, pgcm closes the connection, because it does not read the rest of the request.
+    // pgcm does not read the rest of a refused request, so the connection cannot be reused.
     ...(kept ? {} : { connection: 'close' }),
   });
   response.end(request.method === 'HEAD' ? undefined : body);

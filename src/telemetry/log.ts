@@ -73,8 +73,8 @@ export function toLogfmt(record: unknown): string {
 
 function logfmtValue(value: unknown): string {
   const text = typeof value === 'string' ? value : JSON.stringify(value);
-  // logfmt uses the same quoting as JSON. JSON.stringify does not escape the control characters from U+007F to U+009F,
-  // so they are escaped here.
+  // A value that needs quotes is written as a JSON string. JSON.stringify does not escape the control characters from
+  // U+007F to U+009F, so they are escaped here.
   return /^[^\s"=\\\p{Cc}]+$/u.test(text)
     ? text
     : JSON.stringify(text).replace(

@@ -81,7 +81,7 @@ async function registryOf(metrics: readonly Metric[]): Promise<Registry> {
         collect() {
           this.reset();
           const samples = read();
-          // `reset()` sets an unlabelled gauge to 0. If there is no sample, report no value instead of 0.
+          // `reset()` sets an unlabelled gauge to 0. If `read()` returned no value, remove this misleading 0.
           if (samples.length === 0 && labels.length === 0) this.remove();
           for (const sample of samples) this.set({ ...sample.labels }, sample.value);
         },

@@ -12,7 +12,7 @@ export function processMetrics(version: string, vitals: Vitals): readonly Metric
     ]),
     gauge(
       'pgcm_process_start_timestamp_seconds',
-      'When the process was started, as seconds since 1970.',
+      'The start time of the process, in seconds since 1970.',
       () => Math.round(performance.timeOrigin) / 1_000,
     ),
     gauge('pgcm_process_resident_memory_bytes', 'How much RAM the process uses.', () => memoryUsage.rss()),
@@ -32,9 +32,9 @@ export function processMetrics(version: string, vitals: Vitals): readonly Metric
 export interface Source {
   readonly name: string;
   /**
-   * When the source (for example etcd or PostgreSQL) last answered, on the monotonic clock. Returns undefined if it has
-   * never answered. In `pgcm proxy`, the `pgbouncer` source is special: its `heardAt` is the last time that all
-   * PgBouncers were known to point to the current primary.
+   * Returns the time of the last answer from the source (for example etcd or PostgreSQL), on the monotonic clock.
+   * Returns undefined if the source has never answered. In `pgcm proxy`, an answer from the source `pgbouncer` counts
+   * only if all PgBouncers point to the published primary.
    */
   readonly heardAt: () => Milliseconds | undefined;
 }
@@ -46,7 +46,7 @@ export function certificateMetric(
   return gaugeBy(
     'option',
     'pgcm_certificate_expiry_timestamp_seconds',
-    'When the certificate of this daemon expires, in seconds since 1970.',
+    'The expiry time of the certificate of this daemon, in seconds since 1970.',
     () => read().map(({ name, expires }) => [name, expires && expires.getTime() / 1_000]),
   );
 }
@@ -56,8 +56,8 @@ export function sourceMetric(sources: readonly Source[]): Metric {
     'source',
     'pgcm_source_age_seconds',
     'Time since each source, for example etcd or PostgreSQL, last answered. A source is omitted until it has ' +
-      'answered. In pgcm proxy, source=pgbouncer is the time since the proxy last confirmed that all its ' +
-      'PgBouncers point to the published primary.',
+      'answered. In pgcm proxy, an answer from the source "pgbouncer" counts only if all ' +
+      'PgBouncers of the proxy point to the published primary.',
     () =>
       sources.map(({ name, heardAt }) => {
         const at = heardAt();

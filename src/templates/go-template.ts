@@ -24,7 +24,7 @@ export interface Translation {
 
 /**
  * Matches each `{{...}}`. The patterns for comments come first, because a comment may contain `}}`. The group `escape`
- * captures a backslash before `{{`. After a backslash, Handlebars treats the braces as plain text.
+ * captures a backslash before `{{`, because Handlebars treats `\{{` as plain text and Go does not.
  */
 const MUSTACHE =
   /(?<escape>\\?)(?<all>\{\{(?:!--[^]*?--~?\}\}|~!--[^]*?--~?\}\}|[-~]?\s*\/\*[^]*?\*\/\s*[-~]?\}\}|(?<body>[^]*?)\}\}))/g;
@@ -81,7 +81,7 @@ function reasonGoOnly(body: string, all: string): string | undefined {
   const action = body.replace(/^-\s/, '').trim();
   const advice = 'use the syntax of Handlebars, for example {{#if Host}}...{{/if}}';
   if (GO_WORDS.test(action)) {
-    return `${quote(all)} is an action of Go's templates, which pgcm does not support: ${advice}`;
+    return `${quote(all)} is an action of Go's templates. pgcm does not support this action: ${advice}`;
   }
   if (/^\$|\||:=|^[`"'(]|^\.$/.test(action) && !/\bas\s*\|/.test(action)) {
     return `pgcm does not support the expression ${quote(all)}: use only names, such as {{.Host}}`;

@@ -35,7 +35,7 @@ const flush = promisify(fsync);
 
 let temporaryCount = 0;
 
-/** A target is a config file that pgcm writes. This set lists the targets that removeStaleTemporaries() has handled. */
+/** The config files ("targets") for which this process has already deleted abandoned temporary files. */
 const cleanedTargets = new Set<string>();
 
 /** The owner and mode of the new file. If a field is undefined, its value is copied from the old file. */
@@ -62,7 +62,7 @@ export interface ReplaceOptions {
  * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
  * this write during a switchover. Only the calls that are most likely to block on a stalled disk are asynchronous.
  *
- * @param signal if it is aborted before the rename, the old file stays in place
+ * @param signal - If this signal is aborted before the rename, the old file stays in place.
  * @throws PgcmError with the code `unavailable` if the file could not be replaced, or if a step after the replacement
  * failed
  */
@@ -82,8 +82,8 @@ export async function writeConfigFile(
       hasAttributes(existing, replacing.attributes) &&
       content.equals(readFileSync(target));
     if (!isThere) await replace(target, content, { existing, ...replacing }, signal);
-    // A temporary file is left behind only if a process is killed while writing. So this process cleans up only once
-    // for each config file.
+    // Abandoned temporary files are rare: they appear only if a process is killed while writing. So it is enough to
+    // look for them the first time that this process handles each config file.
     if (!cleanedTargets.has(target)) await removeStaleTemporaries(target);
     cleanedTargets.add(target);
     return isThere ? 'unchanged' : 'written';
@@ -210,7 +210,10 @@ function temporaryPrefix(target: string): string {
   return `.${basename(target)}.pgcm-`;
 }
 
-/** Deletes abandoned temporary files in the target's folder. Call this only when the target has its new content. */
+/**
+ * Deletes abandoned temporary files in the target's folder. Do not call this function while this process is writing the
+ * target: it would delete the temporary file of that write, too.
+ */
 async function removeStaleTemporaries(target: string): Promise<void> {
   try {
     await removeStaleBeside(target);
@@ -226,8 +229,8 @@ async function removeStaleBeside(target: string): Promise<void> {
     const owner = name.startsWith(prefix) ? /^(\d+)-\d+$/.exec(name.slice(prefix.length))?.[1] : undefined;
     if (owner === undefined) continue;
     const path = join(dirname(target), name);
-    // A temporary file with our own pid in its name is abandoned too, because this process has finished writing. Such a
-    // file comes from an earlier process that had the same pid.
+    // This process has already renamed its own temporary file. So if a file has our pid in its name, an earlier process
+    // with the same pid has abandoned it.
     const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
     if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
       await rm(path, { force: true });

@@ -61,7 +61,7 @@ interface Source {
 }
 
 /**
- * @param known the result of the previous read. If the file still has the same text, `known.compiled` is reused,
+ * @param known - The result of the previous read. If the file still has the same text, `known.compiled` is reused,
  * because compiling again would delay a switchover.
  */
 async function readTemplate(

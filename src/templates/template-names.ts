@@ -50,8 +50,8 @@ export const templateNames = {
 } as const satisfies Shape;
 
 /**
- * Returns the values of the template variables. They must be plain objects, because Handlebars ignores getters and
- * Maps.
+ * Returns the values of the template variables. The result must contain only plain data, because Handlebars ignores
+ * getters and Maps.
  */
 export function templateContext(view: RouteView): Record<keyof typeof templateNames.fields, unknown> {
   const { host, sync, standbys, replicas, cluster } = view;
@@ -103,7 +103,7 @@ export function sampleView(parts: Partial<RouteView> = {}): RouteView {
 
 /**
  * Returns variants of `sampleView()`: one for every combination of missing values and empty lists. A template has to
- * work with each of these views.
+ * work with each of these variants.
  */
 export function* sampleViews(): Generator<RouteView> {
   const full = sampleView();

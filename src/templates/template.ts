@@ -54,7 +54,7 @@ function parse(text: string, name: string, ignoreStandalone: boolean): hbs.AST.P
   try {
     return Handlebars.parse(text, { ignoreStandalone });
   } catch (error) {
-    // Leave out `cause`, because the original Handlebars error would only confuse an administrator.
+    // Do not attach the Handlebars error as `cause`: its message would only confuse an administrator.
     throw badTemplate(name, { ...parseErrorPosition(error), why: parseErrorText(error) });
   }
 }
@@ -107,7 +107,7 @@ function parseErrorText(error: unknown): string {
     );
   }
   if (message.startsWith('Lexical error')) {
-    return 'the template contains an unclosed comment or a {{{{raw block}}}}. Close each {{!-- with --}}. pgcm does not support raw blocks';
+    return 'the template contains an unclosed comment or a {{{{raw block}}}}. A comment that starts with "{{!--" must end with "--}}". pgcm does not support raw blocks';
   }
   const [, opened, closed] = /^(\S+) doesn't match (\S+)/.exec(message) ?? [];
   if (opened !== undefined && closed !== undefined)

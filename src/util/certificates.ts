@@ -46,7 +46,7 @@ export class Certificates implements Pem, Service {
   }
 
   /**
-   * @param options the name of the group of options, such as `api-tls-*`. Used in messages.
+   * @param options - The name of the option group, such as `api-tls-*`. Used in messages.
    * @throws PgcmError with the code `usage` if a file is unreadable or invalid, or the key does not match the
    * certificate
    */

@@ -37,7 +37,7 @@ export class ConnectionLimit {
     return () => {
       const others = (this.#busy.get(socket) ?? 0) - 1;
       if (others > 0) this.#busy.set(socket, others);
-      // The connection is now idle, unless it was closed in the meantime.
+      // No request is left, so mark the connection as idle. If it has closed meanwhile, delete() returns false.
       else if (this.#busy.delete(socket)) this.#idle.add(socket);
     };
   }

@@ -57,9 +57,10 @@ export async function runWithDeadline<T>(
 
 /**
  * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. Unlike
- * runWithDeadline(), this function always waits for `work` to finish. So `work` must stop when its signal is aborted,
- * and must report a timeout itself. `work` also receives a function `late`, which returns true once the deadline has
- * passed.
+ * runWithDeadline(), this function always waits for `work` to finish. So `work` must stop when its signal is aborted.
+ *
+ * This function throws no timeout error of its own: `work` must report the timeout. To detect a timeout, `work` can
+ * call `late()`, which returns true once the deadline has passed.
  */
 export async function runUntil<T>(
   what: string,

@@ -73,8 +73,8 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
         child.unref();
         settle(() => reject(error));
       };
-      // If pgcm was blocked for a while, unread output may still be in the pipe when this timer fires. setImmediate
-      // lets Node.js read that output before giveUp closes the pipe.
+      // If pgcm's event loop was blocked, the timer below may fire before Node.js has read the rest of stderr.
+      // setImmediate gives Node.js a chance to read the rest before giveUp closes the pipe.
       setTimeout(() => setImmediate(giveUp), KILL_GRACE).unref();
     };
     const timer = setTimeout(

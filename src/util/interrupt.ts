@@ -34,7 +34,7 @@ export interface SignalSource {
  */
 export function abortOnSignals(source: SignalSource): AbortSignal {
   const interrupt = new AbortController();
-  // Switch off Node's warning about more than 10 listeners.
+  // The whole program listens to this AbortSignal, so switch off Node's warning about more than 10 listeners.
   setMaxListeners(0, interrupt.signal);
   for (const name of Object.keys(interruptStatus) as InterruptSignal[]) {
     source.on(name, () => {

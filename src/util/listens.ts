@@ -22,8 +22,8 @@ export async function listens(
     };
     const onAbort = (): void =>
       end(() => reject(abortError(signal, `connecting to ${address}, port ${port}`)));
-    // Use patientTimer: if this process stalls, a plain timer could fire before the `connect` event is handled. An open
-    // port would then be reported as closed.
+    // If this process stalls, a plain timer could fire before the `connect` event is handled. An open port would then
+    // be reported as closed. patientTimer prevents this: it lets Node.js handle socket events first.
     const dropTimer = patientTimer(within, () => end(() => resolve(false)));
     signal.addEventListener('abort', onAbort, { once: true });
     socket.once('connect', () => end(() => resolve(true)));

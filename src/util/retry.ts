@@ -27,7 +27,8 @@ export async function retryForever<T>(
     try {
       return { value: await work(signal) };
     } catch (error) {
-      // TypeScript assumes that `aborted` is still false, but the signal may have been aborted while `work` ran.
+      // The signal may have been aborted while `work` ran. The cast is needed because TypeScript assumes that `aborted`
+      // is still false, as it was in the loop condition.
       if ((signal as { aborted: boolean }).aborted) return undefined;
       const delay = backoffDelay(attempt, backoff);
       onError(error, delay, attempt);

@@ -61,7 +61,10 @@ export function sdNotify(
   };
 }
 
-/** The time between watchdog messages. It is a third of the timeout, so that one lost message causes no restart. */
+/**
+ * The time between watchdog messages. It is a third of systemd's watchdog timeout (`usec`), so that one lost message
+ * causes no restart.
+ */
 function watchdogInterval(usec: string | undefined): Milliseconds | undefined {
   const parsed = Number(usec);
   return usec !== undefined && parsed > 0 ? parsed / 1_000 / 3 : undefined;

@@ -25,7 +25,7 @@ export async function runServices(
 ): Promise<readonly ServiceFailure[]> {
   const failures: ServiceFailure[] = [];
   const siblings = new AbortController();
-  // Switch off Node's warning about more than 10 listeners.
+  // All services listen to this signal. Switch off Node's warning about a signal with more than 10 listeners.
   setMaxListeners(0, siblings.signal);
   const onAbort = (): void => siblings.abort(signal.reason);
   if (signal.aborted) onAbort();

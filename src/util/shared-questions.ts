@@ -18,8 +18,8 @@ export class SharedQuestions {
   readonly #last = new Map<string, Promise<unknown>>();
 
   /**
-   * @param what the name of the question
-   * @param signal cancels only this caller's wait. The work itself is aborted once all callers have given up.
+   * `what` is the name of the question. Aborting `signal` ends only this caller's wait. The work itself is aborted once
+   * all callers have given up.
    */
   async ask<T>(what: string, signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const round = this.#next.get(what) ?? this.#plan(what, work);

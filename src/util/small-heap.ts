@@ -7,7 +7,7 @@ const DEFAULT_GROWTH = 2;
  * objects survive garbage collection, as they do while modules load. Without this function, the young generation would
  * reach 32 MB and never shrink.
  *
- * @param span With `for-good`, the young generation also stays small after the modules are loaded. The price is
+ * If `span` is `for-good`, the young generation also stays small after the modules are loaded. The price is
  * more frequent garbage collection: a fraction of a millisecond for each megabyte that the process allocates.
  */
 export async function loadInSmallHeap<T>(

@@ -1,6 +1,6 @@
 /**
- * Counts events by kind. The counters for `kinds` exist from the start, with the value 0. If a counter started at 1,
- * Prometheus would see no increase, and would miss the first event.
+ * Counts events by kind. The counters for `kinds` exist from the start, with the value 0. Otherwise a counter would
+ * first appear with the value 1. Prometheus would then miss the first event, because it would see no rise from 0 to 1.
  */
 export class Tally<K extends string = string> implements Iterable<readonly [K, number]> {
   readonly #counts = new Map<K, number>();

@@ -2,8 +2,9 @@ import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 
 /**
- * A placeholder TLS server name (SNI), used when the host is given as an IP address. Without it, gRPC would send the IP
- * address as the server name. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the name.
+ * A placeholder TLS server name (SNI), used when the host is given as an IP address. By default, gRPC would send the IP
+ * address as the server name. RFC 6066 forbids that, and Node.js would print a warning. The servers ignore the
+ * placeholder.
  */
 const PLACEHOLDER_SERVER_NAME = 'address.invalid';
 
@@ -15,11 +16,11 @@ export interface TlsHost {
    * placeholder.
    */
   readonly verify: { checkServerIdentity(name: string, peer: PeerCertificate): Error | undefined };
-  /** When the certificate of the host expires. Undefined until the first connection. */
+  /** The expiry date of the host's certificate. Undefined until the first connection. */
   readonly expires: () => Date | undefined;
 }
 
-/** The settings for a gRPC connection with TLS. @param host a name or an IP address */
+/** The settings for a gRPC connection with TLS. `host` can be a name or an IP address. */
 export function tlsHost(host: string): TlsHost {
   let expires: Date | undefined;
   return {

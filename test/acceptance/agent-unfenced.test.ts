@@ -24,6 +24,7 @@ describe("pgcm's own resource agent without fencing", () => {
     const commit = ['timeout', '8', ...asPostgres('psql', '-XAtc', 'INSERT INTO kept VALUES (2)')];
     const { status } = await cluster.run(lost, ...commit);
     assert.equal(status, 124, 'a primary that is cut off has acknowledged a commit');
+    // `eventually` waits for a condition to become true. `what` describes that condition.
     await eventually(
       async () => {
         const { primary } = await cluster.view(other);
@@ -69,7 +70,8 @@ describe("pgcm's own resource agent without fencing", () => {
       every: 200,
       what: 'the cluster has fully recovered on its own',
     });
-    // The member that was cut off may lack acknowledged commits. So it must lower its promotion score.
+    // The member that was cut off may lack acknowledged commits. It must lower its promotion score, so that Pacemaker
+    // does not choose it as the primary.
     await eventually(async () => !(await isBest()), {
       limit: 60_000,
       every: 200,

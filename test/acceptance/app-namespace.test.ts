@@ -4,7 +4,7 @@ import { Load } from '../faults/load.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'it repeats other switchover tests, with the clients in a network namespace';
+export const onlyInFullRun = 'other tests cover switchovers, and this file only adds a network namespace';
 
 // These tests run an application on app01 in its own network namespace, as in a container. The application can reach
 // the PgBouncer of app01, but no other host of the cluster.

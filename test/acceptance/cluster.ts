@@ -32,8 +32,8 @@ export class Cluster {
 
   /**
    * Starts a new cluster. Each test file must use a different `name`, which becomes the name of the playground.
-   * @param options The default is a native cluster, which starts faster and needs less CPU time than a cluster with
-   * Pacemaker or Patroni. If `agent` is set, Pacemaker runs PostgreSQL with that resource agent.
+   * By default, the cluster is native, because that starts faster and needs less CPU time than Pacemaker or Patroni.
+   * If `options.agent` is set, Pacemaker runs PostgreSQL with that resource agent.
    */
   static async up(name: string, options: UpOptions = {}): Promise<Cluster> {
     const cluster = options.agent === undefined ? 'native' : 'pacemaker';

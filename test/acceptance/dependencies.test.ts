@@ -45,7 +45,7 @@ describe('a daemon whose dependency fails', () => {
     after(async () => {
       for (const name of cluster.nodes) await cluster.service(name, 'start', 'pgcm-supervise');
       pids = await daemonPids();
-      // Allow more time than RIGHT_AGAIN does, because supervise is starting on all three nodes at once.
+      // Wait longer than the usual limit (RIGHT_AGAIN), because supervise is starting on all three nodes at once.
       await eventually(async () => (await cluster.key()) === cluster.addressOf(primary), {
         limit: 60_000,
         every: 100,

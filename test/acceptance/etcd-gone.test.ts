@@ -127,8 +127,8 @@ function fileOf(host: string): Promise<string> {
 
 /**
  * Writes the route (the address of the primary) as soon as etcd accepts writes again. The route is the same as before
- * the outage. Returns when etcd was back, and when the route was published. Both times can be compared with log
- * timestamps, because they come from the same clock.
+ * the outage. Returns two timestamps: `back` (etcd accepted writes again) and `published` (the route was written).
+ * The logs use the same clock, so their timestamps can be compared with these two.
  */
 async function publishAgain(address: string): Promise<{ back: number; published: number; revision: bigint }> {
   const etcdctl = `env ETCDCTL_API=3 etcdctl --endpoints=${cluster.nodes
@@ -160,7 +160,7 @@ async function acknowledged(revision: bigint): Promise<readonly string[]> {
     .map(({ id }) => id);
 }
 
-/** Returns when each proxy last registered in etcd, according to its log. */
+/** Reads the log of each proxy, and returns the time of its last registration in etcd. */
 async function registrations(bouncers: readonly Bouncer[]): Promise<readonly (number | undefined)[]> {
   const logs = bouncers.map(({ name, mark }) => cluster.logSince(name, 'pgcm-proxy', mark));
   return (await Promise.all(logs)).map((lines) => {

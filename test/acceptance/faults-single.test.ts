@@ -116,8 +116,8 @@ describe('switchovers with problems', () => {
       assert.equal(await cluster.timeline(roles.target), timeline);
       assert.equal(await cluster.hasMoveRequest(), false);
 
-      // The requests below must be refused because of the expired lock, not because a standby is missing. So wait until
-      // the cluster is healthy.
+      // The next check is about the expired lock. Wait until the cluster is healthy, so that a missing standby cannot
+      // affect the result.
       await cluster.heal();
       // On every node, `pgcm supervise` must now refuse requests from the switchover that was frozen. Test this on the
       // third node, which is neither the old nor the new primary.

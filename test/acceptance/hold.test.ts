@@ -86,7 +86,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
       await sql('ALTER SYSTEM SET default_transaction_read_only = on');
       try {
         await untilAll(cluster.bouncers, 'held', 20_000);
-        // When a hold begins, some statements are already running. So clients may still get errors for a moment.
+        // Statements that started before the hold may still fail. Let them finish before counting the errors.
         await sleep(300, never);
         const failures = load.failures().length;
         const acks = load.acks().length;

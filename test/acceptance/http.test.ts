@@ -86,7 +86,7 @@ describe('health checks and metrics on a real cluster', () => {
         200,
         `the proxy of ${node} does not report that its PgBouncer points to the primary`,
       );
-    // Scrape the metrics now, because `pgcm supervise` only starts counting switchovers at the first scrape.
+    // `pgcm supervise` only starts counting switchovers at the first scrape. So scrape before the switchover.
     await eventually(
       async () => (await metric(old, SUPERVISE, 'pgcm_source_age_seconds{source="moves"}')) !== undefined,
       {

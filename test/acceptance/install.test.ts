@@ -93,7 +93,7 @@ describe('the installation that the README describes', () => {
     }
   }
 
-  /** Gives a database host a new certificate. All its programs must use the certificate without a restart. */
+  /** Gives a database host a new certificate. All programs on the host must use it without a restart. */
   async function renewCertificate(host: ReadmeHost): Promise<void> {
     const certificates = async (): Promise<readonly string[]> => {
       const ports = [

@@ -87,7 +87,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     await cluster.output('client01', 'pgcm', 'maintenance', 'on');
     try {
       await cluster.output(primary, 'kill', '-KILL', await postmaster(primary));
-      // Outside maintenance mode, a standby would be promoted in less than a second.
+      // 3 s is long enough: outside maintenance mode, a standby would be promoted in less than a second.
       await new Promise((resolve) => setTimeout(resolve, 3_000));
       for (const node of cluster.nodes.filter((name) => name !== primary)) {
         const isStandby = ['psql', '-XAtc', 'select pg_is_in_recovery()'];

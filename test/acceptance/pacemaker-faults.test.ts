@@ -9,7 +9,7 @@ import { expiryLimit, underLoad } from '../faults/under-load.js';
 import { eventually, stays } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = '`npm test` already tests a switchover and the loss of a primary with Pacemaker';
+export const onlyInFullRun = 'with Pacemaker, `npm test` already tests a switchover and a lost primary';
 
 // This file contains the fault injection tests that need a Pacemaker cluster. For native clusters, see
 // dependencies.test.ts and faults-subset.test.ts.
@@ -30,7 +30,7 @@ describe('failures in a cluster with Pacemaker', () => {
     });
   }
 
-  it('if etcd loses quorum during a switchover, the client pause still expires and there is no split brain', async () => {
+  it('if etcd loses quorum during a switchover, the pause still expires, and only one node ends up as the primary', async () => {
     await cluster.heal();
     const roles = await arena.roles();
     await underLoad(arena, async (load) => {
@@ -40,7 +40,8 @@ describe('failures in a cluster with Pacemaker', () => {
       await loseQuorum(cluster);
       try {
         await held.release();
-        // Without etcd, pgcm cannot publish a new primary. When the pause expires, PgBouncer tries the old primary.
+        // Without etcd, pgcm cannot publish a new primary. The pause must expire anyway, even though PgBouncer then
+        // sends its clients to the old primary.
         const allRun = async (): Promise<boolean> =>
           (await Promise.all(cluster.bouncers.map(isPaused))).every((paused) => !paused);
         await eventually(allRun, { limit: expiryLimit, every: 200, what: 'no PgBouncer is paused' });
@@ -48,8 +49,8 @@ describe('failures in a cluster with Pacemaker', () => {
         await regainQuorum(cluster);
       }
       assert.ok([4, 5, 6].includes(await held.run.status(120_000)), held.run.text);
-      // Without etcd, nobody is promoted. When etcd is back, either the old primary or the target may be promoted,
-      // because both have every acknowledged commit.
+      // A promotion needs etcd, which is now back. The old primary and the target both have every acknowledged
+      // commit, so either of them may become the primary.
       await eventually(() => arena.primariesNow().length === 1, {
         limit: orphanLimit,
         every: 100,
@@ -61,7 +62,7 @@ describe('failures in a cluster with Pacemaker', () => {
       );
       await load.untilAllRun(expiryLimit);
       await untilNothingIsLeft(cluster);
-      // If etcd failed before the promotion, Pacemaker has recorded a failed promotion. pgcm refuses a switchover
+      // Pacemaker may have tried a promotion while etcd was down, and recorded a failure. pgcm refuses a switchover
       // until Pacemaker forgets this failure, which takes 10 s (failure-timeout).
       await eventually(async () => !(await hasFailedActions()), {
         limit: orphanLimit,

@@ -27,8 +27,8 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
   let cluster: Cluster;
   before(async () => {
     cluster = await Cluster.up('t-pacemaker', { agent: 'stock' });
-    // These tests ask Pacemaker to move the primary, but they do not take the failover lock. Stop supervise, because it
-    // withdraws move requests that were made without the lock.
+    // `pgcm failover` holds a lock in etcd while it asks Pacemaker to move the primary. These tests send such move
+    // requests without the lock. `pgcm supervise` would withdraw their requests, so stop it.
     for (const node of cluster.nodes) await cluster.service(node, 'stop', 'pgcm-supervise');
   });
   after(() => cluster.down());
@@ -129,7 +129,7 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     await calm();
     const primary = await cluster.primary();
     const move = ['--resource', 'msPostgresql', '--move', '--promoted', '--lifetime', 'PT10M'];
-    // Choose a standby, because crm_resource refuses to move the primary to its current node.
+    // `crm_resource --move` creates the preference. It refuses a move to the current primary, so name a standby.
     const other = await cluster.sync();
     await cluster.output('pg01', 'crm_attribute', '--name', 'maintenance-mode', '--update', 'true');
     await cluster.output('pg01', 'crm_resource', ...move, '--node', other);
@@ -156,9 +156,9 @@ describe('the Pacemaker adapter and pgcm failover with the stock resource agent'
     };
     await eventually(takesWrites, { limit: 60_000, every: 50, what: `${target} accepts writes` });
 
-    // Because of a lock file, the stock agent does not start the old primary again. Some time after the promotion,
-    // Pacemaker notices that the old primary is down, and records a failure. The two commands below remove the lock
-    // file and the recorded failure.
+    // The stock agent leaves a lock file on the old primary, and refuses to start PostgreSQL while that file exists.
+    // Some time after the promotion, Pacemaker notices that the old primary is down, and records a failure. The two
+    // commands below remove the lock file and the recorded failure.
     assert.deepEqual((await call('pg01', 'rejoinCommands', old)).value, [
       'rm -f /var/lib/postgresql/tmp/PGSQL.lock',
       `crm_resource --cleanup --resource msPostgresql --node ${old}`,

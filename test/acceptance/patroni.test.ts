@@ -7,8 +7,8 @@ import { primaryIsReplaced, primaryMoves } from './under-load.js';
 export const onlyInFullRun = 'a faster contract test already moves the primary with a real Patroni';
 
 /**
- * Patroni replaces a lost primary only when the leader lock expires, after `ttl` seconds. Patroni accepts no `ttl`
- * below 20.
+ * Patroni replaces a lost primary only when the leader lock expires, after `ttl` seconds. To keep the test short,
+ * use the lowest `ttl` that Patroni accepts.
  */
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5 };
 

@@ -55,7 +55,7 @@ for (const place of ['/var/lib/postgresql', '/var/lib/etcd', '/var/lib/pgcm', '/
               echo kept >synced; sync synced; echo lost >>synced`);
     assert.equal(await sh(`cat ${place}/unsynced`), 'lost');
     await powerLoss();
-    // The file may have kept its new size, with NUL bytes in place of the appended text.
+    // After the power loss, `synced` may contain NUL bytes in place of the appended text. `tr` removes these bytes.
     assert.equal(await sh(`tr -d '\\0' <${place}/synced`), 'kept');
     assert.equal(await sh(`grep -s lost ${place}/unsynced || true`), '');
   });

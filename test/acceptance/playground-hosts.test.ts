@@ -99,8 +99,7 @@ test('`down` aborts an `up` command that is still running', async () => {
 
 test('two playgrounds run at the same time', async (t) => {
   const before = lookAtMachine(ours);
-  // Disable fencing. The tests disconnect and kill hosts, so Pacemaker could otherwise fence a host in the middle of a
-  // test.
+  // The tests disconnect and kill hosts. Disable fencing, so that Pacemaker does not react by fencing these hosts.
   const form = { nodes: 2, apps: 0, until: 'hosts', fencing: 'none' } as const;
   const one = await Playground.up({ name: 'one', ...form });
   const two = await Playground.up({ name: 'two', ...form });
@@ -228,7 +227,10 @@ async function reaches(playground: Playground, host: string): Promise<boolean> {
   return stderr.includes('Connection refused');
 }
 
-/** Opens a connection from pg02 to a host. `end` tells whether this connection was closed within 3 s. */
+/**
+ * Opens a connection from pg02 to a host. The returned promise `end` resolves to 'ended' if the connection is closed
+ * within 3 s, and to 'silent' if it stays open.
+ */
 async function connectionTo(
   playground: Playground,
   host: string,

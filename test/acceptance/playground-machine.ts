@@ -22,7 +22,7 @@ const moving = [
 
 /**
  * Takes the snapshot.
- * @param ours strings that identify the playgrounds of this test in the command lines of processes
+ * @param ours - Strings to look for in command lines. They identify the playgrounds that this test starts.
  */
 export function lookAtMachine(ours: readonly string[]): Machine {
   const others = processesOfOthers(ours);
@@ -47,7 +47,7 @@ export function lookAtMachine(ours: readonly string[]): Machine {
 export function differences(before: Machine, after: Machine): string[] {
   return Object.keys(before).flatMap((part) => {
     const [was, is] = [before[part] ?? [], after[part] ?? []];
-    // Other programs can exit between the two snapshots. So a missing process or namespace is not a difference.
+    // Ignore processes and namespaces that have disappeared: unrelated programs can exit between the two snapshots.
     const mayGo = part === 'processes' || part === 'namespaces';
     return [
       ...is.filter((line) => !was.includes(line)).map((line) => `${part}: new: ${line}`),
@@ -96,8 +96,8 @@ function processesOfOthers(ours: readonly string[]): ReadonlySet<string> {
   const descends = (pid: string | undefined): boolean =>
     pid !== undefined && (roots.has(pid) || descends(parents.get(pid)));
   const family = all.filter(descends);
-  // Some commands run inside a playground, but their parent process runs outside it. Find these commands by their pid
-  // namespace.
+  // `family` contains only the playgrounds and their descendants. A command that entered a playground from outside is
+  // not a descendant, so find such commands by their pid namespace.
   const home = namespaceOf('self', 'pid');
   const inside = new Set(family.map((pid) => namespaceIfThere(pid, 'pid')).filter((found) => found !== home));
   inside.delete(undefined);
@@ -109,8 +109,8 @@ function processesOfOthers(ours: readonly string[]): ReadonlySet<string> {
 }
 
 /**
- * If `pid` is an nsenter process that enters a playground, returns the PID of that playground's init process. nsenter
- * itself stays in the pid namespace of the machine, and only its child process is inside the playground.
+ * If `pid` is an nsenter process that enters a playground, returns the PID of that playground's init process.
+ * The pid namespace of nsenter does not identify the playground, because only nsenter's child enters that namespace.
  */
 function worldEnteredBy(pid: string): string | undefined {
   try {

@@ -4,7 +4,7 @@ import { eventually } from '../support/eventually.js';
 
 /**
  * A client connection that stays open: psql runs on the playground host client01, and reads statements from stdin. If
- * psql loses its connection, it prints an error on stderr.
+ * psql loses its connection, it prints an error, which tests can read from `errors`.
  */
 export class Session {
   #output = '';

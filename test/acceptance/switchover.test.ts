@@ -123,10 +123,10 @@ describe('pgcm failover on a real cluster', () => {
     });
   });
 
-  it('runs two switchovers in a row without --force; only the first says that the history has no wait times yet', async () => {
+  it('runs two switchovers in a row without --force; only the first reports that it is not yet known how long clients will wait', async () => {
     const pgcm = (command: string, ...args: string[]): Promise<RunResult> =>
       cluster.run('client01', 'pgcm', command, '--config-file', '/etc/pgcm/config.toml', ...args);
-    const notice = /history does not show yet.* the wait is limited to 25s \(pause-expiry\)/;
+    const notice = /history of switchovers does not show yet.* the wait is limited to 25s \(pause-expiry\)/;
     const dryRun = await pgcm('failover', '--dry-run');
     assert.equal(dryRun.status, 0, dryRun.stdout + dryRun.stderr);
     assert.match(dryRun.stdout, notice);
@@ -191,7 +191,7 @@ describe('pgcm failover on a real cluster', () => {
       await cluster.assertCalm();
     });
 
-    it('switches over once the transaction has committed, and the client keeps its connection', async () => {
+    it('after the transaction has committed, the switchover succeeds and the client keeps its connection', async () => {
       const [old, sync] = [await cluster.primary(), await cluster.sync()];
       const timeline = await cluster.timeline(old);
       const run = await failover();

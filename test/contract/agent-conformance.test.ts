@@ -14,11 +14,11 @@ import { AgentCluster } from './agent-cluster.js';
 import { AGENT, OCF, type AgentMember, type Parameters } from './agent-member.js';
 import { serverIdentity } from './server-process.js';
 
-export const onlyInFullRun = 'the contract test `agent-promotion` already checks the agent';
+export const onlyInFullRun = 'the contract test `agent-promotion` already checks the resource agent';
 
 /**
- * ocf-tester calls xmllint to check the meta-data. The test environment has libxml2 but no xmllint, so this script
- * replaces xmllint.
+ * ocf-tester calls xmllint to check the meta-data. The test environment has libxml2 but no xmllint, so the Python
+ * script below stands in for xmllint.
  */
 const XMLLINT = `#!/usr/bin/python3
 import ctypes, sys
@@ -67,8 +67,8 @@ describe('OCF conformance of the pgcm resource agent', () => {
   });
 
   it("passes Debian's ocf-tester", { timeout: 400_000 }, async () => {
-    // Wait until the node has a promotion score. Unlike Pacemaker, ocf-tester does not wait for a score before it
-    // promotes.
+    // Pacemaker promotes a node only after the agent has reported a promotion score. ocf-tester promotes without
+    // waiting for this score. So run the agent once beforehand, until it has reported a score.
     await pg01.ok('start');
     await pg01.sends('score', '90');
     await pg01.ok('stop');
@@ -94,7 +94,7 @@ describe('OCF conformance of the pgcm resource agent', () => {
   });
 
   describe('the parameters of the resource', () => {
-    // Old Pacemaker configurations contain such parameters, and must still work.
+    // Old Pacemaker configurations repeat some pgcm options as resource parameters. This must keep working.
     it('a parameter that duplicates a pgcm option is accepted if both have the same value', async () => {
       const etcd = cluster.native.etcd.endpoints.join(',');
       const all = {

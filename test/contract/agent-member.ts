@@ -117,7 +117,7 @@ export class AgentMember extends NativeMember {
       await this.run('monitor');
       return this.sent(what) === value;
     };
-    const options = { limit: 60_000, every: 20, what: `${this.name} sends ${what} ${value}` };
+    const options = { limit: 60_000, every: 20, what: `${this.name} sends ${value} as its ${what}` };
     await eventually(isSent, options).catch((error: unknown) => {
       throw new Error(`${String(error)}; the last value sent was ${this.sent(what)}\n${this.lastLines()}`);
     });

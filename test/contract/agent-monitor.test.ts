@@ -7,12 +7,13 @@ import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 
 export const onlyInFullRun =
-  'unit tests already check the promotion scores, and the contract test `agent-promotion` checks the agent';
+  'unit tests already check the promotion scores, and the contract test `agent-promotion` already runs the agent';
 
 /**
  * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
  * highest score. The primary scores 1000 plus its timeline. A standby that is listed in the record scores 100 while it
- * streams, and 90 or 80 while it does not. All other members score -INFINITY.
+ * streams, and 90 while it does not. A former primary scores 80 instead of 90 if a standby can replace it. Members that
+ * are not listed score -INFINITY.
  */
 describe('what Pacemaker learns about the members', () => {
   let cluster: AgentCluster;
@@ -37,10 +38,10 @@ describe('what Pacemaker learns about the members', () => {
     return found[0] ?? assert.fail();
   };
 
-  it('the first record is written only after all members have answered, and promotions need this record', async () => {
+  it('no record is written until PostgreSQL has answered on all members, and promotions need a record', async () => {
     for (const member of cluster.members) await member.expect('monitor', OCF.notRunning);
     await Promise.all([pg02.ok('start'), pg03.ok('start')]);
-    await pg02.logs(/there is no record of who may be promoted yet.*PostgreSQL on pg01/s);
+    await pg02.logs(/there is no record yet of who may be promoted.*PostgreSQL on pg01/s);
     assert.equal(await cluster.native.record(), undefined);
     await pg01.ok('start');
     await pg01.sends('score', '90');
@@ -58,7 +59,7 @@ describe('what Pacemaker learns about the members', () => {
     const entitled = await promotable();
     const other = entitled === pg02 ? pg03 : pg02;
     await entitled.sends('data-status', 'STREAMING|SYNC');
-    // Wait for the other standby, too. Each member sends its own node attributes, so they can arrive in any order.
+    // Wait for the other standby, too. Each member sends its own data-status, and either standby can be first.
     await other.sends('data-status', 'STREAMING|ASYNC');
     assert.equal(other.sent('score'), '-INFINITY');
     for (const member of cluster.members) await member.sends('state', 'running');

@@ -27,8 +27,8 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
 
   /** Makes pg02 the primary. Afterwards, PostgreSQL on pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
-    // Stop `pgcm supervise` on pg01 before pg02 goes down. Otherwise `pgcm supervise` would remove pg02 from the
-    // entitlement record, and pg02 could not be promoted.
+    // pg02 must stay in the entitlement record (the list of members that may be promoted). `pgcm supervise` on the
+    // primary pg01 would remove a stopped standby from that list. So stop `pgcm supervise` on pg01 first.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);
@@ -86,7 +86,7 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
     }
     await pg02.ok('start');
     await explains(pg02, {});
-    // The standby still answers read-only queries.
+    // pg02 cannot stream, but it still runs as a standby and answers read-only queries.
     assert.equal(await pg02.role(), 'standby');
     pg02.parameters = { rebuild: 'yes' };
     await pg02.run('monitor');

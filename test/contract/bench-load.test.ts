@@ -102,14 +102,14 @@ describe('the program that inserts rows for the benchmark', () => {
     });
   });
 
-  describe('a commit that stopped waiting for a standby because of pg_cancel_backend()', () => {
+  describe('a commit whose wait for a standby was cancelled with pg_cancel_backend()', () => {
     const waits = async (names: string): Promise<void> => {
       await admin.query(`alter system set synchronous_standby_names = '${names}'`);
       await admin.query('select pg_reload_conf()');
     };
     /**
      * Calls pg_cancel_backend() for all backends that are waiting for a synchronous standby. Their commits then succeed
-     * with a warning. A statement_timeout would not end the wait for the standby.
+     * with a warning. The tests cannot use statement_timeout instead, because it does not end the wait for a standby.
      */
     const cancelled = (): Promise<unknown> =>
       admin.query("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'");
@@ -127,7 +127,7 @@ describe('the program that inserts rows for the benchmark', () => {
     });
 
     it('does not count as acknowledged in the torture test', async () => {
-      // Without synchronous_commit = local, this transaction would wait for a standby forever.
+      // Commits now wait for a standby that does not exist. So this setup transaction uses synchronous_commit = local.
       await admin.query(`begin;
         set local synchronous_commit = local;
         drop table if exists torn;

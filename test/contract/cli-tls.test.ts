@@ -31,7 +31,7 @@ class Pgcm {
   async ended(): Promise<number> {
     await eventually(() => this.status !== undefined, {
       limit: 60_000,
-      what: `pgcm has exited. At the start of the wait, its log was:\n${this.log}`,
+      what: `pgcm has exited. When the test began to wait, the log was:\n${this.log}`,
     });
     return this.status ?? -1;
   }
@@ -39,7 +39,7 @@ class Pgcm {
   async says(pattern: RegExp): Promise<void> {
     await eventually(() => pattern.test(this.log), {
       limit: 30_000,
-      what: `the log of pgcm matches ${pattern.source}. At the start of the wait, the log was:\n${this.log}`,
+      what: `the log of pgcm matches ${pattern.source}. When the test began to wait, the log was:\n${this.log}`,
     });
   }
 
@@ -131,13 +131,14 @@ describe('the TLS options and --api-insecure', () => {
     );
     await supervise.says(/"server.listen"/);
     const port = /"port":(\d+)/.exec(supervise.log)?.[1] ?? '';
-    // When other tests keep the CPUs busy, `pgcm supervise` can take longer than the default 2 s to answer the health
-    // check.
+    // `pgcm failover` starts with a health check of `pgcm supervise`. The default timeout of 2 s can be too short
+    // while other tests keep the CPUs busy.
     const patient = ['--health-check-timeout', '10s'];
     const failover = (...flags: string[]): Pgcm =>
       start('failover', ...etcdFlags, ...flags, ...patient, '--failover-api-endpoints', `127.0.0.1:${port}`);
     const trusted = failover(...api(ours));
-    // Pacemaker is not running. The test only checks that supervise reports this problem over TLS.
+    // Pacemaker and PgBouncer are not running, so `pgcm failover` refuses (status 3). It learns of both problems from
+    // supervise, which proves that the call over TLS worked.
     assert.equal(await trusted.ended(), 3, trusted.log);
     assert.match(trusted.log, /127\.0\.0\.1:\d+: pacemaker: /);
     assert.match(trusted.log, /127\.0\.0\.1:\d+: pgbouncer: /);

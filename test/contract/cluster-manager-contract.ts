@@ -8,7 +8,8 @@ import { eventually } from '../support/eventually.js';
 export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
   /**
    * Calls `follow()`, which reports the state of the cluster repeatedly, and returns the first `count` reports.
-   * Meanwhile, sends every kind of hint once. (A hint adjusts how often pgcm polls the cluster manager.)
+   * While it waits, this method also calls `hint()` once with each kind of hint. A hint adjusts how often pgcm polls
+   * the cluster manager.
    */
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
@@ -24,8 +25,10 @@ const first = '3e0ab1de-7d4c-4e4f-8e0b-00000000000a';
 const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 
 /**
- * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy. A view is what
- * the cluster manager reports: the primary, the state and address of each member, and whether there is a quorum.
+ * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy.
+ *
+ * Some tests check a "view", which is the cluster manager's report on the cluster. A view contains the primary, the
+ * state and address of each member, and whether there is a quorum.
  * @param requests how long this cluster manager keeps a switchover request:
  * - 'withdrawn': until someone withdraws the request
  * - 'short-lived': for a few seconds

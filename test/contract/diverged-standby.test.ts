@@ -54,8 +54,9 @@ describe('a standby with WAL that the new primary lacks', () => {
       );
     };
     // A standby asks for WAL from the beginning of its current WAL file. If that file begins after the timelines
-    // forked, the new primary refuses the request. This test needs the request to be accepted, so all its WAL must fit
-    // into one file. There is enough room, because the base backup has just made PostgreSQL start a new WAL file.
+    // forked, the new primary refuses the request. This test needs the request to be accepted. So the fork and the
+    // INSERT below must be in the same WAL file. There is enough room, because the base backup has just made PostgreSQL
+    // start a new WAL file.
     await last.query('CREATE TABLE t (n int)');
     await has(primary);
     await primary.promote();
@@ -93,7 +94,7 @@ describe('a standby with WAL that the new primary lacks', () => {
     );
   };
 
-  it('acknowledges commits that it has not received, so it must not be in synchronous_standby_names', async () => {
+  it('acknowledges commits without receiving them, so this standby must not be in synchronous_standby_names', async () => {
     await client.query(`ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (pg03)'`);
     await client.query('SELECT pg_reload_conf()');
     await eventually(async () => (await valueOf(client, 'SHOW synchronous_standby_names')) !== '');

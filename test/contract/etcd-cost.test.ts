@@ -11,7 +11,10 @@ import { closeClients, connect, forever } from './etcd-support.js';
 export const onlyInFullRun = 'its measurement takes 15 s';
 
 const proxies = 5;
-/** In this time, each proxy renews its etcd lease several times, and checks its PgBouncer (every 10 s). */
+/**
+ * How long the test observes the proxies. This is long enough for several etcd lease renewals, and for the check of
+ * PgBouncer that each proxy runs every 10 s.
+ */
 const observedMs = 15_000;
 
 describe('idle proxies', () => {

@@ -123,7 +123,7 @@ describe('topology and history in etcd', () => {
       assert.deepEqual(await idsSince(revision + 1_000n), ['S3']);
     });
 
-    it('lists invalid reports as problems, and deletes them when they are among the oldest in a full history', async () => {
+    it('lists an invalid report as a problem, and deletes it like any other old report when the history is full', async () => {
       const etcd = connect(servers);
       const history = new EtcdHistoryStore(etcd);
       await etcd.put('/pgcm/history/old', 'rubbish', forever);

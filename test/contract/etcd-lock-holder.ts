@@ -1,6 +1,6 @@
 /**
- * This program takes the failover lock in etcd, and then prints `held`. For each line on stdin, it immediately prints
- * whether it still holds the lock. The tests kill or freeze this program.
+ * This program takes the failover lock in etcd, and then prints `held`. Whenever a line arrives on stdin, the program
+ * immediately prints whether it still holds the lock. The tests kill or freeze this program.
  *
  * Usage: node etcd-lock-holder.js ENDPOINT TTL_MS
  */

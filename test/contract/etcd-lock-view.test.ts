@@ -19,8 +19,8 @@ const lockOf = (etcd: Etcd, ttl = 120_000): EtcdFailoverLock =>
   new EtcdFailoverLock(etcd, '/master', new FakeLog(), ttl);
 
 /**
- * Every request from a switchover carries a mandate: the switchover's id, and the etcd revision of its failover lock. A
- * request is refused if the switchover does not hold this lock any more.
+ * A running switchover holds the failover lock in etcd. Each of its requests carries a "mandate", which consists of the
+ * switchover's id and the lock's etcd revision. A request is refused if the switchover no longer holds the lock.
  */
 describe('how other processes see the failover lock in etcd', () => {
   let servers: EtcdServers;

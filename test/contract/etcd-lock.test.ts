@@ -203,8 +203,8 @@ describe('the failover lock', () => {
     relay.hold();
     theirs.signal('SIGSTOP');
     const ours = await lockOf().acquire(holder, forever);
-    // Send the question ("do you hold the lock?") while the process is still frozen. The process then answers right
-    // after SIGCONT, before any of its timers fire.
+    // Send the question ("do you hold the lock?") while the holder is still frozen. After SIGCONT, the holder then
+    // answers before any of its timers fire. This shows that it needs no timer to notice that the lock is lost.
     theirs.write('?\n');
     theirs.signal('SIGCONT');
     await eventually(() => theirs.output.split('\n').length === 4);

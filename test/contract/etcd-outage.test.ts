@@ -39,8 +39,8 @@ describe('the etcd client when members fail', () => {
   const preferred = (): EtcdMember => servers.member(0);
 
   it('without quorum, moveLeader() does not update heardAt', async () => {
-    // `heardAt` tells when etcd last worked. A member answers moveLeader() even without quorum, so this answer must not
-    // count.
+    // `heardAt` tells when etcd last worked. Without quorum, etcd does not work, but a member still answers
+    // moveLeader(). So this answer must not update `heardAt`.
     const etcd = connect(servers);
     await etcd.read({ key: '/master' }, forever);
     const { heardAt } = etcd;
@@ -80,7 +80,7 @@ describe('the etcd client when members fail', () => {
       const etcd = connect(servers);
       const revision = await etcd.put('/master', a, forever);
       // Before a write, the client checks that the member is alive. The client skips this check if the member has just
-      // answered. Sleep, so that the check runs.
+      // answered. Sleep until the answer to put() is too old for the client to skip the check.
       await new Promise((resolve) => setTimeout(resolve, 600));
       await hurt(preferred());
       try {
@@ -145,7 +145,7 @@ describe('the etcd client when members fail', () => {
 
   for (const what of ['killed', 'frozen'] as const) {
     it(`a proxy probes the primary immediately if the current etcd member is ${what}`, async () => {
-      // The etcd member and the primary may run on the same host. So the primary may have failed, too.
+      // The etcd member and the primary may run on the same host. If the member fails, the whole host may be down.
       let probes = 0;
       const log = new FakeLog();
       const watch = new HoldWatch({
@@ -236,7 +236,7 @@ describe('the etcd client when members fail', () => {
     // One second should be enough. This test allows two seconds, because the machine may be busy. For comparison, the
     // built-in watcher of the npm package etcd3 needs 11 s.
     assert.ok(took < 2_000, `the client received the new route only ${took} ms after the write`);
-    // During the outage, the client retries twice a second, but does not log each failure.
+    // During the outage, the client retried twice a second. Check that it logged only a few of these failures.
     assert.ok(log.of(events.pollError).length <= 4, JSON.stringify(log.of(events.pollError)));
     await follow.stop();
   });
@@ -327,8 +327,8 @@ describe('the etcd client when members fail', () => {
     // The call timed out, but etcd applied the write. The next publish() finds the new route, and writes nothing.
     const second = await routes.publish(b, first.revision, forever);
     assert.deepEqual(second, { kind: 'published', revision: first.revision + 1n });
-    // This client knows two members. If the first member does not answer, the client asks the second member. So the
-    // call succeeds.
+    // Repeat the test with a new client that knows two members. When the answer of the first member is lost, the client
+    // asks the second member. So this time, publish() does not time out.
     const both = routesOf(connect({ endpoints: [relay.url, servers.member(1).url] }));
     await both.read(forever);
     relay.swallowAnswersAfter(c);

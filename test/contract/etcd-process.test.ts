@@ -60,7 +60,7 @@ async function endsByItself(endpoints: readonly string[]): Promise<void> {
   try {
     await program.prints(/^done$/m);
     await eventually(() => program.ended, {
-      what: `the program exits on its own. Its output before the test began to wait:\n${program.output}${program.errors}`,
+      what: `the program has exited on its own. When the wait began, the program had printed:\n${program.output}${program.errors}`,
     });
     assert.equal(await program.exit(), 0, program.output);
     assert.doesNotMatch(program.output, /UNHANDLED/);

@@ -101,8 +101,8 @@ describe('when etcd is restored from a backup while the daemons run', () => {
       proxy.state.kind === 'applied' && proxy.state.route.address === address;
     await eventually(() => leadsTo(PG01));
     const backup = await servers.save();
-    // Advance etcd's revision before the move to pg02. The restore below resets the revision. So the proxy will get
-    // newer routes with lower revisions than the route to pg02.
+    // Advance etcd's revision before the move to pg02. The route to pg02 then has a higher revision than any route
+    // that is written after the restore. The proxy must accept those later routes anyway.
     await write(20);
     moveTo(manager, 'pg02');
     await eventually(() => leadsTo(PG02));
@@ -134,7 +134,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(() => proxy.verified.value?.route.address === PG02);
   });
 
-  it('a watch may start at the next revision, but not at a later one, because it would miss changes', async () => {
+  it('refuses a watch that starts beyond the next revision of etcd, because that watch would miss changes', async () => {
     const etcd = connect(servers);
     const range = { key: '/master' };
     const { revision } = await etcd.read(range, forever);
@@ -178,7 +178,7 @@ describe('when etcd is restored from a backup while the daemons run', () => {
     await eventually(isNewer);
   });
 
-  it('a proxy overwrites its stale registration even if its watch delivered no events before the restore', async () => {
+  it('a proxy overwrites the stale registration from the backup, even if its watch was silent before the restore', async () => {
     const { etcd, end } = withSilentWatch(servers);
     const registration = proxyRegistration(etcd, { id: 'app01', host: 'app01' }, log);
     run(registration);

@@ -177,7 +177,8 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await etcd.put('/master/2', JSON.stringify(died), forever);
     await as('root').put(`${keys.proxiesSeen}app01`, '{}', forever);
     const cleanup = pgcm('cleanup', '--forget-proxy', 'app01', '--failover-api-endpoints', '127.0.0.1:1');
-    // `pgcm cleanup` cannot reach any `pgcm supervise`, so it exits with an error. But it still deletes the etcd keys.
+    // `pgcm cleanup` cannot reach any `pgcm supervise`, so it exits with an error. But it still deletes the stale lock
+    // and the key of the proxy app01.
     assert.equal(await cleanup.exit(), 6, cleanup.errors);
     assert.doesNotMatch(cleanup.output + cleanup.errors, denied);
     for (const key of ['/master/2', `${keys.proxiesSeen}app01`]) {

@@ -80,7 +80,7 @@ export class EtcdServers {
     await eventually(() => this.answers(), {
       limit: 60_000,
       every: 50,
-      what: 'etcd answers a linearizable read',
+      what: 'etcd has a quorum and answers a read request',
     });
   }
 

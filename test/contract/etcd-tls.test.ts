@@ -81,7 +81,7 @@ describe('etcd with TLS, client certificates, users and passwords', () => {
   });
 
   it('a client refuses an etcd member whose certificate is for another host', async () => {
-    // The relay listens on an address that is not in the certificate.
+    // Connect to etcd through a TCP relay on 127.0.0.2. This address is not in etcd's certificate.
     const relay = await Relay.to(servers.member(0).url, '127.0.0.2');
     const endpoints = [relay.url.replace('http:', 'https:')];
     await assert.rejects(

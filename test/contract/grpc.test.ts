@@ -189,7 +189,8 @@ describe('the failover API', () => {
   it('the server survives an error message that is very long or is invalid Unicode', async () => {
     const api = nodeApi(served.endpoint);
     try {
-      // The first text ends in the middle of a character. The second text has more bytes than characters.
+      // The first text is half of a UTF-16 surrogate pair, which is invalid Unicode. The second text is too long, and
+      // the server truncates it in the middle of the emoji's surrogate pair.
       for (const text of ['\ud83d', '€'.repeat(1_999) + '😀']) {
         node.failure = new PgcmError('refused', text);
         await assert.rejects(api.unmigrate(undefined, 2_000, never), (error) => hasCode(error, 'refused'));

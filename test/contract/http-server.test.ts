@@ -243,7 +243,8 @@ describe('the HTTP server of a daemon', () => {
         200,
         `/primary did not answer 200 after ${count} idle connections`,
       );
-      // This connection continues to send requests, so it is never the oldest idle connection.
+      // At its limit of 128 connections, the server closes the oldest idle one. `keptAlive` continues to send requests,
+      // so it must stay open.
       keptAlive.write('GET /primary HTTP/1.1\r\nhost: x\r\n\r\n');
       await once(keptAlive, 'data');
     }

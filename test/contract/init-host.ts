@@ -7,8 +7,8 @@ import { fileURLToPath } from 'node:url';
 const init = fileURLToPath(new URL('../../../docker/init.py', import.meta.url));
 
 /**
- * A Python program for the fake services in the tests. It sends its arguments as one sd_notify message. Two arguments
- * are special:
+ * A Python program for the fake services in the tests. It sends its arguments as one sd_notify message. The first
+ * argument has two special values:
  * - `beat` sends READY=1, and then WATCHDOG=1 again and again.
  * - `barrier` sends BARRIER=1, and waits until the receiver has handled this message.
  */

@@ -172,7 +172,7 @@ describe('the join service, with a real etcd', () => {
     );
   });
 
-  it('a new host does not send its token to a server of another cluster, or to an application host', async () => {
+  it('a new host does not send its token if the server is in another cluster, or is an application host', async () => {
     const received: string[] = [];
     const impostor = async (pem: { cert: string; key: string; ca: string }): Promise<Server> => {
       const chain = { cert: `${pem.cert}\n${pem.ca}`, key: pem.key };

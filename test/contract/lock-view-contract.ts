@@ -59,7 +59,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await next.release(forever);
   });
 
-  it('allows requests that belong to no switchover, except while a pgcm switchover holds the lock', async () => {
+  it('a request from outside any switchover is refused only while a pgcm switchover holds the lock', async () => {
     const { lock, mandates, view, original } = await make();
     await mandates.verify(undefined, forever);
     const held = await lock.acquire(holder, forever);

@@ -94,14 +94,14 @@ export class NativeCluster {
   /** Waits until one member is the primary, all others stream from it, and a standby is eligible for promotion. */
   async isComplete(): Promise<void> {
     await this.#waits('one member is the primary, and the others stream', async () => {
-      // A query may fail, because pgcm restarts PostgreSQL after a failed promotion.
+      // Ignore failed queries: PostgreSQL may be restarting, for example after a failed promotion.
       const roles = await Promise.all(this.members.map((member) => member.role().catch(() => undefined)));
       if (roles.filter((role) => role === 'primary').length !== 1) return false;
       const primary = this.members[roles.indexOf('primary')] ?? assert.fail();
       const streams = await Promise.all(this.others(primary).map((member) => member.streams()));
-      // Wait until every member has written its status report to etcd. Until then, a newly started pgcm does not know
-      // the other members. If a test stopped the primary too early, pgcm might promote the old primary again instead of
-      // a standby.
+      // Wait until every member has written its status report to etcd. From these reports, pgcm learns that a standby
+      // can take over. If a test stopped the primary before the reports exist, pgcm might promote the same member again
+      // instead of a standby.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
       return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());

@@ -16,8 +16,8 @@ export const onlyInFullRun =
   'these tests are slow, and unit tests already check how pgcm reacts to operator mistakes and accidents';
 
 /**
- * A small tmpfs for the full-disk test, mounted before this process drops root privileges. It needs no unmount, because
- * the test has its own mount namespace.
+ * A small tmpfs for the full-disk test, mounted before this process drops root privileges. The test has its own mount
+ * namespace, so the mount disappears when the test ends.
  */
 const smallDisk = mkdtempSync(join(tmpdir(), 'pgcm-disk-'));
 execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=300m,mode=1777', 'tmpfs', smallDisk]);
@@ -39,8 +39,8 @@ describe('mistakes and accidents on a native cluster', () => {
   after(() => cluster.remove());
 
   /**
-   * Starts `pgcm supervise`, and waits until `pattern` appears both in its log and in the status that it publishes in
-   * etcd. Then checks that the data directory has not changed.
+   * Starts `pgcm supervise` on `member`. Waits until `pattern` appears in the member's log and in the member's status
+   * in etcd. Then checks that the data directory has not changed.
    */
   async function complains(member: NativeMember, pattern: RegExp): Promise<void> {
     const [before, since] = [filesIn(member.data), member.log.length];
@@ -55,7 +55,7 @@ describe('mistakes and accidents on a native cluster', () => {
     const disk = `${standby.data}-disk`;
     renameSync(standby.data, disk);
     mkdirSync(standby.data, { mode: 0o700 });
-    const message = /Mount the disk of .*data. .* rm .*state\/data/;
+    const message = /Mount the disk that holds .*data. .* rm .*state\/data/;
     await complains(standby, message);
     // The message must appear again after `pgcm supervise` restarts.
     await standby.stop();
@@ -125,7 +125,10 @@ describe('mistakes and accidents on a native cluster', () => {
     const added = cluster.add('pg03');
     execFileSync(join(BINARIES, 'initdb'), ['-D', added.data, '--no-sync'], { stdio: 'ignore' });
     added.setPassword('wrong');
-    await complains(added, /data has the system identifier \d+, and the cluster has \d+.*: mv .*data /);
+    await complains(
+      added,
+      /data belongs to another cluster: its system identifier is \d+ instead of \d+.*: mv .*data /,
+    );
     const [, from = '', to = ''] = /mv (\S+) (\S+)/.exec((await cluster.report(added))?.doing ?? '') ?? [];
     renameSync(from, to);
     await added.logs(/password authentication failed/);

@@ -13,7 +13,7 @@ import { becomeServerUser } from './server-process.js';
  * the test's network namespace.
  */
 const root = spawn('sh', [], { stdio: ['pipe', 'pipe', 'inherit'] });
-export const onlyInFullRun = 'the contract test `native` already checks promotions with real processes';
+export const onlyInFullRun = 'the quick test run already checks real promotions, in native.test.ts';
 
 becomeServerUser();
 
@@ -38,7 +38,7 @@ describe('a network failure between the two members of a native cluster', () => 
     await cluster.remove();
   });
 
-  it('the standby is not promoted while the primary reports to etcd that it is alive, but is promoted after the primary crashes', async () => {
+  it('the standby is promoted only after the primary crashes, not while the primary still reports to etcd', async () => {
     const writer = await Writer.start(primary, () => cluster.members);
     await writer.writes();
     await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);

@@ -26,7 +26,7 @@ describe('a native cluster after a power failure of all hosts', () => {
     for (const member of cluster.members) {
       await eventually(async () => (await member.role()) === 'standby', {
         limit: 60_000,
-        what: `PostgreSQL of ${member.name} runs as a standby`,
+        what: `PostgreSQL on ${member.name} is running as a standby`,
       });
     }
 

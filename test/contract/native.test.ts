@@ -76,8 +76,8 @@ describe('a native cluster', () => {
     clusterManagerContract(async () => {
       const primary = await cluster.primary();
       const on = (name: string): ManagerOnHost => managers.get(name) ?? assert.fail();
-      // The cluster managers have just started. Each one learns about the members through its own etcd watch. So wait
-      // until each one sees the primary.
+      // The cluster managers have just started, and may not have received the state of the members from etcd yet.
+      // So wait until each manager sees the primary.
       for (const manager of managers.values()) {
         await eventually(async () => (await manager.look(never)).topology.primary.kind === 'one');
       }

@@ -13,8 +13,8 @@ const run = async (program: string, ...args: readonly string[]): Promise<string>
   (await promisify(execFile)(program, args, { timeout: 60_000 })).stdout;
 
 /**
- * Runs a command as `pgcm`, the system user of `pgcm supervise`. The real service also has a Linux capability to read
- * PostgreSQL's files. The command does not get this capability.
+ * Runs a command as `pgcm`, the system user of `pgcm supervise`. Unlike the real service, the command runs without
+ * CAP_DAC_READ_SEARCH, the Linux capability that lets the service read PostgreSQL's files.
  */
 const asPgcm = (...command: readonly string[]): Promise<string> =>
   run('setpriv', ...['--reuid=pgcm', '--regid=pgcm', '--init-groups', '--inh-caps=-all'], '--', ...command);
@@ -74,8 +74,8 @@ before(async () => {
   await run('cibadmin', '--create', '--scope', 'resources', '--xml-text', resource);
   await run('sh', '-ec', documented());
 });
-// Use SIGKILL, because a clean shutdown of Pacemaker would hang on a resource that cannot be stopped. pacemakerd's
-// child daemons are killed when the test environment is torn down.
+// A clean shutdown would hang here, because Pacemaker would wait for a resource that it cannot stop. So use SIGKILL.
+// pacemakerd's child daemons are killed when the test environment is torn down.
 after(() => servers.forEach((server) => server.kill('SIGKILL')));
 
 it('the Pacemaker ACL role from docs/security.md has the documented rights, and cannot create resources', async () => {
@@ -98,8 +98,8 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));
-  // Pacemaker 3 refuses the score, and docs/security.md warns about this. If a later version of Pacemaker accepts the
-  // score, remove the warning.
+  // Pacemaker 2 stores the score. Pacemaker 3 refuses it if ACLs restrict the user, and docs/security.md warns about
+  // this problem. If a later version of Pacemaker accepts the score, remove the warning.
   const isRefused = (): boolean =>
     readFileSync('/var/log/pacemaker/pacemaker.log', 'utf8').includes('Could not write master-other');
   const [, major] = /^Pacemaker (\d+)/.exec(await run('pacemakerd', '--version')) ?? [];

@@ -89,7 +89,7 @@ export class PatroniServers {
         );
         if (answer === undefined) return undefined;
         const { state, replication = [] } = (await answer.json()) as Status;
-        // A standby can already be streaming while its Patroni still says `starting`.
+        // Check the state too: a standby can already be streaming while its Patroni still says `starting`.
         if (state !== 'running') return undefined;
         return answer.ok ? replication.filter((sender) => sender.state === 'streaming').length : 0;
       }),

@@ -163,8 +163,8 @@ describe("PgBouncer's console", () => {
   it('pgcm closes its console connections, even after a failed command', async () => {
     const consoleConnections = async (): Promise<number> =>
       (await server.console('SHOW CLIENTS')).filter(({ database }) => database === 'pgbouncer').length;
-    // pgcm keeps an idle console connection open for a while, to reuse it. Wait until only the connection that runs
-    // SHOW CLIENTS is left.
+    // pgcm keeps an idle console connection open for a while, to reuse it. So first wait until the connections of
+    // earlier tests have closed. One connection always remains: the one that runs SHOW CLIENTS.
     await eventually(async () => (await consoleConnections()) === 1);
     const writer = await server.connect('app');
     await writer.query('BEGIN');
@@ -221,8 +221,8 @@ describe("PgBouncer's console", () => {
     await eventually(async () => ((await pool())?.longestWait ?? 0) > 300);
     const seen = await pool();
     assert.ok(seen?.clientsWaiting === 1);
-    // PgBouncer updates its clock only once in each iteration of its main loop. So the wait that PgBouncer reports
-    // can be slightly longer than the real wait.
+    // PgBouncer updates its clock only once in each iteration of its main loop. This makes the reported wait
+    // slightly inexact, so allow 50 ms more than the real wait.
     assert.ok(seen.longestWait <= performance.now() - begun + 50, String(seen.longestWait));
     await bouncer.resume(soon());
     await waiting;

@@ -107,7 +107,7 @@ ${options.settings ?? ''}
   };
   const stop = async (): Promise<void> => {
     // Up to version 1.22, PgBouncer exits immediately on SIGTERM. Newer versions first wait until every client has
-    // disconnected. If PgBouncer has not exited after 10 s, end() sends SIGKILL.
+    // disconnected. That wait cannot hang a test, because `server.end()` sends SIGKILL after 10 s.
     await server?.end('SIGTERM');
     folder.remove();
   };

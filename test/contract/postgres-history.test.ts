@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 export const onlyInFullRun =
-  'the contract test `server-compare` already covers the detection of diverged members';
+  'the contract test `server-compare` already checks that pgcm detects a member whose WAL has diverged';
 
 const never = new AbortController().signal;
 const timeout = 10_000;

@@ -142,7 +142,7 @@ describe('a server that pretends to be PostgreSQL', () => {
     });
   }
 
-  it('does not get the password if it refuses TLS although pgcm requires TLS', async () => {
+  it('gets no password if pgcm requires TLS and the server refuses TLS', async () => {
     answers = [hasNoTls, asksClearText];
     const tls = { mode: 'require', ca: undefined } as const;
     await assert.rejects(isEncrypted(optionsOf(port, tls)), /TLS failed: .*does not support SSL/);

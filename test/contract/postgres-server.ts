@@ -107,7 +107,8 @@ let empty: string | undefined;
 
 /**
  * Returns a data directory that initdb creates on the first call. Each new primary gets a copy of this directory,
- * because copying is ten times faster than initdb. So all primaries of a test file have the same system identifier.
+ * because copying is ten times faster than initdb. As a side effect, all primaries in one test file have the same
+ * system identifier.
  */
 function emptyData(): string {
   if (empty !== undefined) return empty;

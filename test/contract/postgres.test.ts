@@ -63,7 +63,7 @@ describe('the local PostgreSQL of a node', () => {
       await client.query(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'pgcm'",
       );
-      // The first query may fail, because its connection is closed. The second query uses a new connection.
+      // The next query may still use the closed connection and fail. The query after it uses a new connection.
       await postgres.state(never).catch(() => undefined);
       assert.deepEqual(await postgres.state(never), { inRecovery: false });
       assert.notDeepEqual(await connections(), first);

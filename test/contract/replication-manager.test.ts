@@ -146,8 +146,8 @@ describe('the replication manager with real servers', () => {
   });
 
   it('replaces a lost standby, and never entitles a standby that lacks an acknowledged commit', async (t) => {
-    // The manager sets the barrier while it replaces a standby. It must remove the barrier without waiting for a
-    // standby's periodic status report. To test this, make idle standbys report only once a minute.
+    // The manager sets the barrier while it replaces a standby. Afterwards, commits must continue at once, and not
+    // wait for a standby's next periodic status report. To expose such a wait, make idle standbys report once a minute.
     await client.query(`ALTER SYSTEM SET wal_receiver_status_interval = '60s'`);
     await client.query('SELECT pg_reload_conf()');
     await confirm();
@@ -177,7 +177,7 @@ describe('the replication manager with real servers', () => {
       receivers.set(entitled, await standby(entitled, entitled, 60));
     }
     t.diagnostic(
-      `time from each loss of a standby to 30 commits with its replacement: ${waits.join(', ')} ms; the test made ${load.count} commits and ${watch.looks} checks in total`,
+      `replacing a lost standby and then making 30 commits took ${waits.join(', ')} ms. In total, the test made ${load.count} commits, and checked the entitled standbys ${watch.looks} times`,
     );
     assert.equal(log.of(events.entitlementChange).filter(({ plan }) => plan === 'shrink').length, 0);
     await load.end();
@@ -234,7 +234,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('when the postmaster of the primary is killed, does not conclude that the standby is lost', async () => {
+  it('keeps the standby in the record if its walsender exits because the postmaster was killed', async () => {
     await confirm();
     manage();
     await standby('pg02');
@@ -289,7 +289,7 @@ describe('the replication manager with real servers', () => {
     await entitles('pg02');
   });
 
-  it('removes the barrier that an interrupted promotion left behind, but updates the record first', async () => {
+  it('after an interrupted promotion, updates the record and then removes the leftover barrier', async () => {
     await setNames(client, 'FIRST 1000 (pgcm_barrier)');
     await confirm();
     manage();

@@ -22,8 +22,8 @@ const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
 /**
  * This is the setup from docs/manual.md. Each PgBouncer has its own config file, with an %include of the file that pgcm
- * writes. The included file contains only [databases]. If both files had a [pgbouncer] section, the second section
- * would reset the settings of the first section to their defaults.
+ * writes. The included file contains only [databases]. It must not have a [pgbouncer] section, because PgBouncer would
+ * then read two such sections. The second one would reset the settings of the first one to their defaults.
  */
 describe('two PgBouncers behind one port (so_reuseport)', () => {
   const root = serverFolder('reuse');

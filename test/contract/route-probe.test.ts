@@ -161,7 +161,7 @@ describe('the probe of the primary', () => {
 
     it(`${kind}: reports that the server rejects clients during a shutdown`, async () => {
       const client = await standby.connect();
-      // A smart shutdown waits for this client.
+      // SIGTERM starts a smart shutdown. The server then rejects new clients, but keeps running until `client` ends.
       standby.signal('SIGTERM');
       try {
         await eventually(async () => (await findingAt(standby)) === 'rejects');
@@ -212,7 +212,7 @@ describe('the probe of the primary', () => {
     await eventually(() => ends === 1);
     assert.equal(await find(), 'writes');
     assert.notDeepEqual(await backends(), [pid]);
-    // takesWrites opens a connection of its own.
+    // takesWrites() opens a second connection, and must close it again.
     assert.equal(await probe.takesWrites(address, soon()), true);
     await eventually(async () => (await backends()).length === 1, {
       what: 'only the persistent connection is left',
@@ -225,7 +225,7 @@ describe('the probe of the primary', () => {
     await server.stop();
   });
 
-  it('if the persistent connection stops answering, the same probe reconnects and still succeeds', async () => {
+  it('if the persistent connection stops answering, find() reconnects and succeeds within the same call', async () => {
     const relay = await Relay.to(primary.port);
     const { port } = relay;
     const probe = new PostgresRouteProbe({

@@ -49,8 +49,8 @@ describe('whether a standby can stream from the primary', () => {
     await startAsStandbyOf(next, old);
     const why = /timeline 2 at .*, and pg02 left this timeline at/;
     differs(await compare(old.options, next.upstream, never), why);
-    // compare() gives the same result if the old primary is stopped. That matters because PostgreSQL may refuse to
-    // start with this data.
+    // PostgreSQL may refuse to start as a standby if its WAL has diverged. So compare() must also detect the divergence
+    // while the old primary is stopped.
     await old.ask('CHECKPOINT');
     await old.end('SIGINT');
     differs(await compare(old.options, next.upstream, never), why);
@@ -60,8 +60,8 @@ describe('whether a standby can stream from the primary', () => {
     await disconnect(next);
     await next.promote();
     await next.ask('INSERT INTO t SELECT -2 FROM generate_series(1, 10000)');
-    // Restart the old primary as a standby, and promote it too. Then both members have a timeline 3, with different
-    // content.
+    // The promotion above moved `next` from timeline 2 to timeline 3. Now restart `old` as a standby, and promote it
+    // too. This creates a second timeline 3, with different content.
     await old.end('SIGINT');
     await makeStandby(old.options, undefined);
     await old.start();

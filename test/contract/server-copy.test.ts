@@ -113,7 +113,9 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  it('if pgcm must copy directly into the data directory, it overwrites incomplete data, but never complete data', async () => {
+  // Normally pgcm builds the new copy beside the data directory. If that is impossible, pgcm copies in place: directly
+  // into the data directory.
+  it('a copy in place overwrites the remains of an unfinished copy, but never a complete data directory', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
@@ -207,7 +209,7 @@ describe('copying the data of the primary', () => {
     assert.ok(existsSync(join(member.options.dataDirectory, 'PG_VERSION')));
   });
 
-  it('during a copy, pg_stat_replication does not show the name of the member that receives the copy', async () => {
+  it('a running copy cannot be mistaken for a standby: pg_stat_replication does not list it under the member name', async () => {
     const running = copyData();
     const names = new Set<unknown>();
     await eventually(

@@ -22,8 +22,8 @@ describe('creating a database cluster', () => {
     const systemIdentifier = await create(member.options, never);
     const { dataDirectory } = member.options;
     assert.ok(existsSync(join(dataDirectory, 'standby.signal')));
-    // synchronous_standby_names lists `pgcm_barrier`, a standby that does not exist.
-    // So after a promotion, commits wait.
+    // synchronous_standby_names lists `pgcm_barrier`, a standby that does not exist. This is deliberate: after a
+    // promotion, all commits must wait until pgcm changes the setting.
     assert.match(readFileSync(join(dataDirectory, 'postgresql.auto.conf'), 'utf8'), /pgcm_barrier/);
     await member.start();
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);

@@ -80,8 +80,8 @@ export class Member {
   }
 
   /**
-   * Promotes this member, and clears synchronous_standby_names. On a standby, pgcm gives this setting a value that
-   * would block all commits after the promotion.
+   * Promotes this member, and clears synchronous_standby_names. pgcm configures every standby with a value that no
+   * synchronous standby can satisfy. If that value stayed, all commits would hang after the promotion.
    */
   async promote(): Promise<void> {
     await this.ask('SELECT pg_promote()');

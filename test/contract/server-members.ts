@@ -52,7 +52,7 @@ export class Members {
 
   /**
    * Adds a member, but does not start its PostgreSQL.
-   * @param source the member whose data is copied. Without a source, the new member gets a freshly initialized data
+   * If `source` is given, the new member gets a copy of the source's data. Otherwise it gets a freshly initialized data
    * directory.
    */
   async add(name: string, source?: Member): Promise<ManagedMember> {
@@ -62,7 +62,7 @@ export class Members {
     this.#members.push(added);
     if (source === undefined) {
       cpSync(this.#template.options.dataDirectory, options.dataDirectory, { recursive: true });
-      // Node.js 24 does not copy the permissions of folders.
+      // PostgreSQL refuses a world-readable data directory, and cpSync in Node.js 24 does not copy folder permissions.
       chmodSync(options.dataDirectory, 0o700);
       member.configure(`port = ${member.upstream.port}\nunix_socket_directories = '${member.folder}'`);
       member.configure('shared_buffers = 16MB');

@@ -25,7 +25,7 @@ export class Pairs {
     const old = await Member.make('pg01');
     const next = await Member.make('pg02');
     cpSync(this.#template.options.dataDirectory, old.options.dataDirectory, { recursive: true });
-    // Node.js 24 does not copy the permissions of folders.
+    // PostgreSQL checks the permissions of its data directory, but cpSync in Node.js 24 does not copy them.
     chmodSync(old.options.dataDirectory, 0o700);
     old.configure(`port = ${old.upstream.port}\nunix_socket_directories = '${old.folder}'`);
     await old.start();

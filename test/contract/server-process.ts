@@ -24,8 +24,8 @@ export interface Identity {
 let postgres: Identity | undefined;
 
 /**
- * Returns the uid and gid of the user postgres if the tests run as root, and undefined otherwise. PostgreSQL and
- * PgBouncer refuse to run as root.
+ * PostgreSQL and PgBouncer refuse to run as root. So if the tests run as root, these servers run as the user postgres,
+ * and this function returns that user's uid and gid. Otherwise, it returns undefined.
  */
 export function serverIdentity(): Identity | undefined {
   if (process.getuid?.() !== 0) return undefined;
@@ -63,7 +63,7 @@ export class ServerProcess {
   #output = '';
 
   constructor(file: string, args: readonly string[]) {
-    // If the test process is killed before it can clean up, the kernel kills the server.
+    // With `--pdeathsig`, the kernel kills the server if the test process dies without cleaning up.
     this.#child = spawn('setpriv', ['--pdeathsig', 'KILL', '--', file, ...args], {
       ...serverIdentity(),
       stdio: ['ignore', 'pipe', 'pipe'],

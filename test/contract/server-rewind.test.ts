@@ -33,7 +33,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
     it(`the rewound server streams from the new primary, and keeps its own configuration (shutdown signal: ${signal})`, async () => {
       old.configure('work_mem = 5MB');
-      // As after a real failover, the old primary first starts as a standby of the new primary.
+      // Imitate a real failover: before the rewind, start the old primary as a standby of the new primary.
       await startAsStandbyOf(next, old);
       assert.equal((await compare(old.options, next.upstream, never)).kind, 'differs');
       await old.end(signal);

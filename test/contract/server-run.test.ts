@@ -87,7 +87,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await server.start(undefined, never);
     const data = member.options.dataDirectory;
     const first = postmaster();
-    // The checkpointer and the background writer will be the orphans. Other children may exit on their own.
+    // Use the checkpointer and the background writer as the orphans, because other children may exit too early.
     const lasting = execFileSync('pgrep', ['-P', String(first), '-f', 'checkpointer|background writer'], {
       encoding: 'utf8',
     });
@@ -169,7 +169,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     return () => writeFileSync(file, '');
   };
 
-  it('pgcm also limits wal_sender_timeout if PostgreSQL starts slowly', async () => {
+  it('pgcm limits wal_sender_timeout even if PostgreSQL starts slowly', async () => {
     member.configure('wal_sender_timeout = 60s');
     const continueStartup = delayStartup();
     await server.start(undefined, never);

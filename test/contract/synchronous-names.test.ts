@@ -58,7 +58,7 @@ describe('the N in synchronous_standby_names = FIRST N (...) counts connections,
     assert.equal(await commit(cluster.server), 'acknowledged');
   });
 
-  it('if standby b connects twice, FIRST 1000 (b) blocks commits, but FIRST 2 (b, unused_name) does not', async () => {
+  it('two connections from standby b satisfy FIRST 2 (b, unused_name), but not FIRST 1000 (b)', async () => {
     const cluster = await start();
     await stream(cluster, 'b');
     await stream(cluster, 'b');

@@ -4,7 +4,7 @@ import { BINARIES } from './binaries.js';
 import type { PostgresServer } from './postgres-server.js';
 import { serverFolder, serverIdentity, ServerProcess } from './server-process.js';
 
-/** To the primary, `pg_receivewal --synchronous` looks like a standby. */
+/** The tests use `pg_receivewal --synchronous` in place of a standby. The primary treats it like a real standby. */
 const program = `${BINARIES}/pg_receivewal`;
 
 export interface WalReceiver {

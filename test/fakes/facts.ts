@@ -18,7 +18,7 @@ export async function healthyFacts(
   return { facts: context.facts, options: context.options };
 }
 
-/** Returns a copy of `facts` with one node's `inspection` replaced by the result of `change()`. */
+/** Returns a copy of `facts`. In the copy, `change` is applied to the `inspection` field of the node `name`. */
 export function withInspection(
   facts: Facts,
   name: string,

@@ -39,8 +39,8 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
 
   /**
    * Gives the lock to `holder`, even if somebody else holds the lock.
-   * @param holder pass undefined to simulate pgsql-cluster-manager (pgcm's predecessor), which records no holder
-   * @param alive false if the process of the holder has died
+   * If `holder` is undefined, this simulates pgcm's predecessor, pgsql-cluster-manager, whose lock names no holder.
+   * If `alive` is false, this simulates a holder whose process has died.
    */
   take(holder: LockHolder | undefined, alive = true): Holding {
     this.#revision += 1n;

@@ -19,7 +19,7 @@ import { healthyTopology } from './manager.js';
 
 export const mandate: Mandate = {
   switchover: '3f0c9b1e-7a52-4a53-9d0e-1c2b3a4d5e6f',
-  // This is above 2^53, so the tests catch any code that converts the revision to a floating-point number.
+  // A floating-point number cannot hold this value (2^53 + 1). So the tests catch code that converts it to `number`.
   lockRevision: 9_007_199_254_740_993n,
 };
 
@@ -110,7 +110,7 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ system: '7300000000000000000', timeline: 4, counter: 17 });
   }
 
-  /** The `wait` argument of each probe() call: the maximum time to wait for a promotion. */
+  /** Records the `wait` argument of each probe() call. A real node waits up to `wait` ms for its promotion. */
   readonly waits: number[] = [];
 
   probe(wait: number): Promise<Probe> {

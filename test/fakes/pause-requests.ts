@@ -5,8 +5,8 @@ import { Followers } from './followers.js';
 import type { FakeLock } from './lock.js';
 
 /**
- * A fake of the etcd key through which a switchover asks all proxies to pause their clients. The request is removed
- * when the failover lock is released or expires.
+ * A fake of the etcd key through which a switchover asks all proxies to pause their clients. The key holds this
+ * pause request, and is deleted when the switchover's lock (the failover lock) is released or expires.
  */
 export class FakePauseRequests implements PauseRequests {
   /** All requests that write() has stored, in order. */

@@ -284,7 +284,7 @@ export class FakeCluster {
     await fault?.(signal);
   }
 
-  /** @param via the host whose `pgcm supervise` answers */
+  /** @param via - The host whose `pgcm supervise` answers the calls. */
   #api(name: string, via = name): NodeApi {
     const act = (what: string, signal: AbortSignal): Promise<void> => this.#do(what, signal);
     const within = (what: string, timeout: number, signal: AbortSignal): Promise<void> =>

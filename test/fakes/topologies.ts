@@ -25,8 +25,8 @@ export function topologyOf(primary = 'pg01', parts: Partial<PublishedTopology> =
 }
 
 /**
- * Keeps the published topology in memory, not in etcd. If publish() gets a `route`, it also writes this address of the
- * primary to FakeRoutes.
+ * Keeps the published topology in memory, not in etcd. If the caller passes a `route` (the primary's address),
+ * publish() also writes that route to FakeRoutes.
  */
 export class FakeTopologies implements TopologyStore {
   current: PublishedTopology | undefined;

@@ -34,9 +34,9 @@ export const afterwards: readonly Check[] = [
 
 async function lockIsFree(state: CaseState): Promise<void> {
   const { arena, faultCase } = state;
-  // A killed or frozen `pgcm failover` cannot release its lock, so the lock has to expire. The time limit then starts
-  // at the kill or freeze. If the victim is another process, `pgcm failover` releases the lock itself, and the time
-  // limit starts now.
+  // The lock must be free within `leaseLimit`. A killed or frozen `pgcm failover` cannot release its lock, so the lock
+  // has to expire. In that case, count the time from the kill or freeze. If the victim is another process,
+  // `pgcm failover` releases the lock itself. In that case, count from now.
   const since = faultCase.victim === 'command' ? state.faultAt : machineClock();
   await eventually(async () => (await trying(() => arena.cluster.locks()))?.length === 0, {
     limit: Math.max(1_000, leaseLimit - (machineClock() - since)),

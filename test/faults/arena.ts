@@ -74,7 +74,7 @@ export class Arena {
     await eventually(() => this.primariesNow().join() === node, {
       limit,
       every: 100,
-      what: `PostgreSQL accepts writes only on ${node} (at first, it accepted writes on ${this.primariesNow().join(' and ') || 'no node'})`,
+      what: `PostgreSQL accepts writes only on ${node} (when the wait began, writes were accepted on ${this.primariesNow().join(' and ') || 'no node'})`,
     });
   }
 

@@ -92,8 +92,8 @@ export const subset: readonly FaultCase[] = [
 ];
 
 /**
- * Faults in the steps `migrate` and `rejoin` can only be tested with Pacemaker. A native cluster is too fast: the
- * primary moves before the test can kill a process.
+ * Faults in the steps `migrate` and `rejoin` can only be tested with Pacemaker. The test can make `pgcm failover` wait,
+ * but the cluster manager keeps working. A native cluster would finish the move before the test could kill a process.
  */
 export function needsPacemaker({ step }: FaultCase): boolean {
   return step === 'migrate' || step === 'rejoin';

@@ -3,7 +3,7 @@ import type { Cluster } from '../acceptance/cluster.js';
 import type { FailoverRun } from '../acceptance/failover-run.js';
 import type { Load } from './load.js';
 
-/** The sizes of the log files at the start of a test case. A failure report shows only what was logged after that. */
+/** The sizes of the log files at the start of a test case. A failure report uses them to skip older log lines. */
 export type Marks = readonly { readonly host: string; readonly service: string; readonly size: number }[];
 
 const services = ['pgcm-supervise', 'pgcm-proxy', 'pgbouncer'];

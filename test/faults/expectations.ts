@@ -16,20 +16,22 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *   6       done, but a clean-up is still needed
  *   killed  no exit status and no report
  *
- * Each test kills (SIGKILL) or freezes (SIGSTOP) one of these processes:
+ * Each test kills (SIGKILL) or freezes (SIGSTOP) one of the processes below. The test wakes a frozen process up again
+ * after 12 s.
  *
  *   command          This is `pgcm failover`. If killed, it reports nothing. If frozen, it cannot renew the failover
- *                    lock, so the lock expires. The result depends on the step in which the command freezes:
- *                    - `check`: it has not taken the lock yet, so it succeeds.
+ *                    lock, so the lock expires. What it does after waking up depends on the step in which it froze:
+ *                    - `check`: it had no lock to lose yet, so it completes the switchover.
  *                    - `lock`, `checkpoint`: it rolls back.
  *                    - `pause`: it rolls back, but without the lock it may be unable to finish the clean-up.
  *                    - `migrate` to `rejoin`: it must not exit with status 0.
  *                    - `unlock`: the switchover is already complete, so status 0 is allowed.
  *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
- *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. The step
- *                    `check` refuses the switchover if a node does not answer. The steps `checkpoint` and `rejoin`
- *                    need `pgcm supervise` on the old primary. The step `migrate` asks `pgcm supervise` on the target
- *                    whether PostgreSQL accepts writes.
+ *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. Several
+ *                    steps need an answer from this daemon:
+ *                    - `check` asks every node, and refuses the switchover if one does not answer.
+ *                    - `checkpoint` and `rejoin` send their requests to the old primary.
+ *                    - `migrate` asks the target whether its PostgreSQL accepts writes.
  *   proxy-app        This is `pgcm proxy` on the application host. If killed, it is back after 2 s and handles the
  *                    pause request. If frozen, it cannot confirm a pause or a resume until its watchdog restarts it.
  *                    By then, pause-timeout or resume-timeout has expired.
@@ -107,6 +109,7 @@ export function primaryAfter(status: ExpectedStatus, step: StepName): 'old' | 't
   if (status === 3 || status === 4) return 'old';
   if (status !== 'killed') return 'either';
   const moved = stepNames.indexOf(step) >= stepNames.indexOf('migrate');
-  // Once the cluster manager has accepted the request, the primary moves even if `pgcm failover` is killed.
+  // In the step `migrate`, the cluster manager accepts the request to move the primary. From then on, the primary
+  // moves even if `pgcm failover` is killed.
   return moved ? 'target' : 'old';
 }

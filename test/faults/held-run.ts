@@ -29,8 +29,8 @@ export class HeldRun {
   ) {}
 
   /**
-   * Starts the switchover, and waits until it is blocked in `step`. Retries if `pgcm failover` refuses to start (status
-   * 3), because the cluster may be unhealthy for a moment on a busy machine.
+   * Starts the switchover, and waits until it is blocked in `step`. On a busy machine, the cluster may be unhealthy for
+   * a moment. `pgcm failover` then refuses to start (exit status 3), and this method tries again.
    */
   static async at(
     cluster: Cluster,

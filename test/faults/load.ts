@@ -26,7 +26,8 @@ export class Load {
   ) {}
 
   /**
-   * @param from `place` is where the clients run. `targets` lists the PgBouncers that they use (by default, all).
+   * Creates the table and starts the clients. The clients run at `from.place`, and connect to the PgBouncers in
+   * `from.targets`. By default, they use all PgBouncers.
    */
   static async start(
     cluster: Cluster,

@@ -5,7 +5,7 @@ import { eventually } from '../support/eventually.js';
 
 /** After `pgcm failover` is killed, its lock expires within this time: 10 s for the etcd lease, plus a margin. */
 export const leaseLimit = 15_000;
-/** Within this time, `pgcm supervise` cleans up after a killed switchover. */
+/** The time that `pgcm supervise` may take to clean up after `pgcm failover` is killed. */
 export const orphanLimit = 60_000;
 
 const health = [

@@ -19,7 +19,7 @@ const frozenMs = 12_000;
 export interface CaseResult {
   readonly name: string;
   readonly status: ExpectedStatus | undefined;
-  /** The longest period in which a PgBouncer answered none of its clients, in milliseconds. */
+  /** The longest time without an answer from a PgBouncer, in milliseconds. Each PgBouncer is measured separately. */
   readonly longestSilence: number;
   readonly ms: number;
   /** One sentence for each failed check. Empty if the case passed. */

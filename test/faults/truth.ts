@@ -33,7 +33,7 @@ function mustReport({ victim }: FaultCase): boolean {
 
 /**
  * Lists the contradictions between the exit status, the log and the report.
- * @param required whether a missing report is an error. Ignored for a refused switchover (status 3).
+ * If `required` is true, a missing report is an error. But a refused switchover (status 3) never needs a report.
  */
 export function contradictions(
   status: ExpectedStatus | undefined,

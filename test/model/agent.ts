@@ -97,8 +97,8 @@ function isAhead(state: State, id: MemberId): boolean {
 }
 
 /**
- * Whether the old primary has shut down cleanly, but this member has not received the shutdown checkpoint. Used only if
- * rule 10 is disabled.
+ * Whether the old primary has shut down cleanly, but this member has not received the shutdown checkpoint. If rule 10
+ * is disabled, a promotion waits for this checkpoint.
  */
 function lacksShutdownCheckpoint({ record, members }: State, id: MemberId): boolean {
   const old = members[record.primary]?.postgres.wal ?? '';
@@ -203,8 +203,8 @@ function stopped(state: State, id: MemberId): readonly ModelStep[] {
 }
 
 /**
- * Pacemaker's periodic `monitor` action stops a standby that has diverged from the primary. Such a standby cannot
- * stream again until pg_rewind has repaired it.
+ * A standby that has diverged from the primary cannot stream until pg_rewind has repaired it. pg_rewind needs a stopped
+ * server, so the agent's periodic `monitor` action stops such a standby.
  */
 function restartDiverged(state: State, id: MemberId): readonly ModelStep[] {
   const { postgres } = memberOf(state, id);

@@ -55,7 +55,7 @@ export const arenas = {
     limits: toTheEnd,
   },
   numbers: {
-    about: 'two members and two commits, so that timelines can diverge',
+    about: 'two members and two commits, so each timeline can have a commit that the other lacks',
     bounds: { ...small, commits: 2, faults: { ...noFaults, crash: true, unfenced: true } },
     entitled: [pair],
     liveness: true,
@@ -213,8 +213,8 @@ export interface Run {
 
 /**
  * Explores a scenario.
- * @param without the safety rules to disable
- * @param table the decision table from which `pgcm supervise` chooses its next action (only in a native cluster)
+ * `without` lists the safety rules to disable.
+ * `table` is used only in a native cluster: `pgcm supervise` chooses its next action from this decision table.
  */
 export function runArena(
   arena: Arena,

@@ -17,9 +17,9 @@ import type { ModelStep, World } from './world.js';
 import { reliable, possible } from './world.js';
 
 /**
- * Returns the faults that can happen next in this state of the model. A process that is frozen or cut off from etcd
- * needs no special fault, because it just does nothing for a while. The model checker covers such delays by trying the
- * steps in every order.
+ * Returns the faults that can happen next in this state of the model. The list has no fault for a process that is
+ * frozen or cut off from etcd. Such a process only takes its next step late. The model checker already covers late
+ * steps, because it tries all steps in every order.
  */
 export function environmentSteps(world: World, state: State): readonly ModelStep[] {
   return [
@@ -68,9 +68,9 @@ function memberFaults({ bounds }: World, state: State, id: MemberId): readonly M
 }
 
 /**
- * Returns the standbys that stream from this primary and may be promoted. The model checks that they are still
- * promotable after the primary has crashed. A standby is left out if pgcm has already begun to remove it from the
- * entitlement record.
+ * Returns the standbys that stream from this primary and may be promoted. The result leaves out any standby that pgcm
+ * has already begun to remove from the entitlement record. After the primary has crashed, the model checks that the
+ * returned standbys may still be promoted.
  */
 function standbysAtCrash(state: State, id: MemberId): Names {
   const { manager, frozen, agent } = memberOf(state, id);

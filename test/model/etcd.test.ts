@@ -20,7 +20,7 @@ function lateWrites(state: State) {
 test('an unanswered write to etcd can still take effect later', () => {
   const [late, ...more] = lateWrites(sentInDoubt(start, alone));
   assert.equal(more.length, 0);
-  assert.equal(late?.reliable, false, 'the recovery of the cluster must not depend on this write');
+  assert.equal(late?.reliable, false, 'the model must not assume that the write will take effect');
   assert.equal(late.next.record.entitled, 0b01);
 });
 

@@ -14,8 +14,7 @@ import type { Backup, EntitlementRecord, Member, MemberId, State } from './state
 
 /**
  * Returns the state after a successful write. Any other writes still in flight can no longer succeed.
- * @param by the member that wrote the record, if it knows that the write succeeded. Undefined if etcd's answer never
- * reached the writer.
+ * @param by - The member that wrote the record. Omit this argument if etcd's answer never reached that member.
  */
 export function written(state: State, record: EntitlementRecord, by?: MemberId): State {
   const { backup } = state;
@@ -45,9 +44,9 @@ function nobodyIsFresh(member: Member): Member {
 }
 
 /**
- * In a native cluster, a member asks the other members before it changes the record. They answer even if their
- * PostgreSQL is down. Returns true if one of them has seen a newer record than the one in etcd. In that case, etcd was
- * restored from a backup, and member `id` must not change the record.
+ * In a native cluster, member `id` checks with the other members before it changes the record. Each member answers,
+ * even if its PostgreSQL is down. Returns true if another member has seen a newer record than the one in etcd. In that
+ * case, etcd was restored from a backup, and member `id` must not change the record.
  */
 export function asksInVain({ rules, native }: World, { distrust }: State, id: MemberId): boolean {
   return native !== undefined && rules['17-ask'] && (distrust & ~bit(id)) !== 0;

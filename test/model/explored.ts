@@ -5,9 +5,9 @@ import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
 
 /**
- * Creates one test per scenario ("arena") in arenas.ts, if `chosen` returns true for that scenario. The test simulates
- * the complete failover protocol. It searches for lost commits, and for states from which the cluster cannot recover.
- * It prints how many states it explored.
+ * An "arena" is a scenario in arenas.ts. This function creates one test for each arena that `chosen` accepts. The test
+ * simulates the complete failover protocol. It searches for lost commits, and for states from which the cluster cannot
+ * recover. It prints how many states it explored.
  */
 export function testArenas(chosen: (arena: Arena) => boolean): void {
   describe('with every protocol rule enabled, the model finds no problem', () => {

@@ -121,7 +121,7 @@ describe('the state search of the model checker', () => {
     };
     assert.throws(
       () => explore(impure, { broken: ({ small }) => (small === 3 ? 'full' : undefined) }, noLimits),
-      /not pure/,
+      /different steps for the same state/,
     );
   });
 });
@@ -149,7 +149,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.equal(finding.kind, 'nothing');
   });
 
-  /** Counts up from 0 to `most`. A step from 2 back to 0 is possible, but not guaranteed. */
+  /** A model that counts from 0 to `most`. It can also jump from 2 back to 0, but this step might never happen. */
   const counter = (most: number, isReliable: (from: number) => boolean): Model<{ readonly n: number }> => ({
     initial: [{ n: 0 }],
     key: ({ n }) => String(n),
@@ -171,7 +171,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.deepEqual(words(finding), []);
   });
 
-  test('a state does not count as stuck if only the bounds of the model keep it from a goal', () => {
+  test('a state is not stuck if a model with wider bounds can get from this state to a goal', () => {
     const goal = ({ n }: { readonly n: number }) => n === 5;
     const bounded = counter(3, () => true);
     const stuck = { shouldRecover: () => true, goal, recovery: bounded.steps };
@@ -180,7 +180,7 @@ describe('the search for states from which no goal can be reached (liveness)', (
     assert.equal(explore(bounded, { ...never, liveness: free }, noLimits).finding.kind, 'nothing');
   });
 
-  test('a dead end is allowed if shouldRecover() returns false for it', () => {
+  test('a state does not have to lead to a goal if shouldRecover() returns false for this state', () => {
     const model = counter(3, () => true);
     const liveness = { shouldRecover: () => false, goal: () => false, recovery: model.steps };
     assert.equal(explore(model, { ...never, liveness }, noLimits).finding.kind, 'nothing');

@@ -1,7 +1,7 @@
 import type { Liveness } from './explorer.js';
 import type { IntList } from './int-list.js';
 
-/** The search for a path back to a working cluster throws an error if it visits more than this many states. */
+/** The maximum number of states to visit when searching for a way to recover. Beyond this limit, the search throws. */
 const maxRecoveryStates = 200_000;
 
 /**

@@ -9,8 +9,9 @@ import { reliable, possible } from './world.js';
 /**
  * Simulates the replication manager: the part of `pgcm supervise` that chooses the synchronous standbys. The real
  * manager checks PostgreSQL, reads the entitlement record from etcd, and then updates the record. The model treats
- * these three actions as one event, unless the manager changes a PostgreSQL setting in between. This simplification is
- * safe, because etcd refuses the write if the record has changed since it was read.
+ * these three actions as one event, so no other process can change the record between the read and the update. That is
+ * realistic: if the record had changed, etcd would refuse the update. The model uses separate events only if the
+ * manager changes a PostgreSQL setting between the actions.
  */
 export function managerSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { manager, frozen, postgres } = memberOf(state, id);
@@ -102,9 +103,9 @@ function locked({ rules }: World, state: State, id: MemberId): State {
 }
 
 /**
- * Takes the replication manager of a frozen supervise process. This manager has lost its PostgreSQL session, so it can
- * no longer change PostgreSQL. But it can still write to etcd when the process resumes. Returns `manager` if it is
- * about to write the entitlement record to etcd, and otherwise undefined.
+ * Decides whether the model must keep the replication manager of a frozen supervise process. This manager has lost its
+ * PostgreSQL session, so it can no longer change PostgreSQL. But it can still write to etcd when the process resumes.
+ * So the model keeps the manager only if it is about to write the entitlement record (stage 'proven').
  */
 function useful(manager: Manager): Manager | undefined {
   return manager.stage === 'proven' ? manager : undefined;

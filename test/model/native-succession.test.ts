@@ -4,7 +4,7 @@ import { placeOf, type Candidate } from '../../src/cluster/native/succession.js'
 
 const names = ['A', 'B', 'C'];
 
-/** Returns every possible list with one item per member (the Cartesian product). */
+/** Returns all ways to give each member one of `items`. Each way is a list, in the order of `names`. */
 function combinations<T>(items: readonly T[]): readonly (readonly T[])[] {
   return names.reduce<readonly (readonly T[])[]>(
     (found) => found.flatMap((some) => items.map((item) => [...some, item])),

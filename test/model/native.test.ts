@@ -7,16 +7,18 @@ import { sizeOf, storyLines } from './story.js';
 
 /**
  * `pgcm supervise` chooses its next action from a decision table. These tests remove one row at a time and run the
- * model checker (docs/model.md). An `Absence` is the expected result of removing a row. If it is an object, it names
- * the scenario to run (`arena`) and the problem that the checker must find (`leads`). If it is a string, it explains
- * why the model cannot detect that the row is missing.
+ * model checker (docs/model.md). An `Absence` is the expected result of removing a row. It has one of two forms:
+ *
+ * - An object names the scenario to run (`arena`) and the problem that the checker must find (`leads`).
+ * - A string explains why the model cannot detect that the row is missing.
  */
 type Absence = { readonly arena: ArenaName; readonly leads: RegExp | 'stuck' } | string;
 
-const outside = 'the model has no administrators, no disks and no read queries';
+const outside = 'this row deals with administrators, disks or read queries, and the model has none of these';
 const noTime =
-  'this row only delays a promotion. The model has no clock: it tries competing promotions in every order';
-const sameAction = 'the catch-all row has the same action. This row only reports a more precise reason';
+  'this row only delays a promotion. A delay makes no difference in the model, which has no clock and tries competing promotions in every order';
+const sameAction =
+  'without this row, the last row of the table matches and takes the same action. Only the reported reason is less precise';
 const streams =
   'in the model, an empty member needs no base backup: it gets all data by streaming from the primary';
 

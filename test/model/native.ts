@@ -11,7 +11,7 @@ import { possible, reliable } from './world.js';
 /**
  * Returns the steps that `pgcm supervise` can take next on this member, in the model of a native cluster. The
  * production function `decide` chooses the action. Most actions reuse the steps of the simulated Pacemaker agent
- * (agent.ts). The model can kill pgcm after any step.
+ * (agent.ts). An action can consist of several steps, and the model can kill pgcm after any of these steps.
  */
 export function nativeSteps(world: World, state: State, id: MemberId): readonly ModelStep[] {
   const { agent, postgres } = memberOf(state, id);
@@ -39,8 +39,8 @@ function choices(world: World, state: State, id: MemberId): readonly ModelStep[]
     const { action } = decide(view, world.native);
     if (steps.has(action)) continue;
     const next = carryOut(world, state, id, action);
-    // A step that is based on a wrong view is not guaranteed to happen. Mark it as `possible` instead of `reliable`:
-    // the cluster must be able to recover without this step.
+    // A step that is based on a wrong view may never happen, so the recovery of the cluster must not depend on it.
+    // Mark such a step as `possible` (may happen) instead of `reliable` (happens sooner or later).
     steps.set(action, isTrue ? next : next.map((step) => possible(step.what, step.next)));
   }
   return [...steps.values()].flat();
@@ -75,16 +75,16 @@ interface Possible {
 }
 
 /**
- * The views that the member can have of this state. The true views come first. Two other kinds of view follow, with
- * `isTrue: false`, because the cluster must be able to recover without them:
+ * The views that the member can have of this state. The true views come first. The remaining views have
+ * `isTrue: false`, which means that they may never occur. There are two kinds:
  * - The member wrongly believes that a working primary is lost.
- * - The member sees a switchover request. Such a request may never come.
+ * - The member sees a switchover request.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;
   const known = trueView(state, id);
   // A member announces (claims) its promotion in etcd. If the promotion never finishes, the other members eventually
-  // ignore the claim.
+  // ignore the claim. So a view without the claim also counts as true.
   const late = known.isClaimed ? [{ ...known, isClaimed: false }] : [];
   const right = [known, ...late];
   const wrong = right.flatMap((view): readonly View[] => [
@@ -99,7 +99,7 @@ function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possib
 
 /**
  * Checks that the members leave a working primary alone: no standby decides to promote itself, and the primary does not
- * decide to stop. Otherwise, the cluster could fail over in an endless loop.
+ * decide to stop. Either decision could make the cluster fail over in an endless loop.
  * @returns a description of the problem, or undefined
  */
 export function restless({ native }: World, state: State): string | undefined {

@@ -50,8 +50,8 @@ function commit({ bounds }: World, state: State, id: MemberId): readonly ModelSt
 }
 
 /**
- * Simulates a reload of synchronous_standby_names. The checkpointer (on behalf of the backends) and each walsender pick
- * up the new value independently.
+ * Simulates a reload of synchronous_standby_names. The backends get the new value from the checkpointer, in one step.
+ * Each walsender picks up the new value in a separate step.
  */
 function follow(state: State, id: MemberId): readonly ModelStep[] {
   const { names, waits, waiting, senders } = memberOf(state, id).postgres;
@@ -127,7 +127,8 @@ function connect({ rules }: World, state: State, id: MemberId, primary: MemberId
     const what = `${nameOf(id)}: the standby has diverged from ${nameOf(primary)}, but connects for a moment, and reports its WAL '${own.wal}'`;
     return [possible(what, withSender(state, primary, id, brief))];
   }
-  // A replication slot accepts only one walsender.
+  // `last` is the walsender from this standby's previous connection. With replication slots (rule '3-slots'), the
+  // standby cannot reconnect until that walsender has exited, because a slot accepts only one walsender.
   if (last !== undefined && (rules['3-slots'] || its.oldSenders[id] !== undefined)) return [];
   const connected = withPostgres(state, id, { upstream: primary });
   const withOldSender = withPostgres(connected, primary, { oldSenders: replaced(its.oldSenders, id, last) });

@@ -10,8 +10,9 @@ import { commitsIn, lettersOf, timelineOf } from './wal.js';
  * @returns a description of the violation, or undefined if there is none
  */
 export function broken(state: State): string | undefined {
-  // After etcd was restored from a backup, its list of promotable members may be outdated. The outdated list is
-  // harmless until a member acts on it by writing to etcd. So skip the checks until the next write.
+  // After etcd was restored from a backup, its list of promotable members may be outdated. That alone is no
+  // violation. It becomes one only if a member trusts the outdated list and updates it in etcd. So skip the checks
+  // until the next write to etcd, which resets `distrust` to 0.
   if (state.distrust !== 0) return undefined;
   return lost(state) ?? wronglyEntitled(state) ?? needlesslyWithdrawn(state);
 }

@@ -19,8 +19,8 @@ const lostByPrimary = /an acknowledged commit is missing on the confirmed primar
 const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but has lost the right to be promoted/;
 
 /**
- * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. This table names the
- * scenario (`arena`), and the problem that the model must then find.
+ * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. The model must then
+ * find a problem. This table gives the scenario (`arena`) and the expected problem (`leads`) for each rule.
  */
 const absences: Record<Rule, Absence> = {
   '1': { arena: 'pair', leads: entitledWithout },

@@ -11,15 +11,15 @@
  * - "The agent" is pgcm's resource agent for Pacemaker, and "the monitor call" is its periodic health check.
  */
 export const rules = {
-  '1': 'if etcd does not answer a write, supervise writes the record again; a read is not enough, because the write may take effect later',
+  '1': 'if etcd does not answer a write, supervise writes the record again; reading the record is not enough, because etcd may still apply the first write later',
   '1-before':
-    'supervise reads the revision of the record before it changes synchronous_standby_names; the later write succeeds only if this revision is still current',
+    'supervise first reads the revision of the record, then changes synchronous_standby_names, and then writes the record; the write fails if the revision has changed',
   '2': 'synchronous_standby_names is changed only in a session that holds the advisory lock',
   '2-agent':
     'the agent removes its barrier (a setting that makes all commits wait) only in a session that holds the advisory lock',
   '2-own':
     'supervise changes the record only if the record names the local member as the primary on the current timeline',
-  '3': 'before supervise entitles a standby, it uses a test commit to prove that the barrier makes every commit wait',
+  '3': 'before supervise entitles a standby, it sets the barrier, and uses a test commit to prove that every commit now waits',
   '3-count':
     'the barrier makes commits wait for more standbys than can ever connect; it is not enough to list a dummy standby that never connects',
   '3-slots': 'each standby has its own replication slot, so no standby has two walsenders',
@@ -27,7 +27,8 @@ export const rules = {
     'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded the setting',
   '3-flush':
     'a standby is entitled only after it has flushed all WAL that was written before the test commit of rule 3',
-  '3-sent': 'the position that a standby reports counts only if the primary has sent WAL up to this position',
+  '3-sent':
+    'supervise trusts the WAL position of a standby only if the primary has sent WAL up to this position',
   '4': 'to remove a standby, supervise changes the record first, and then synchronous_standby_names',
   '4-always':
     'supervise writes the record before it removes a standby from synchronous_standby_names, even if the record does not list that standby',
@@ -39,7 +40,7 @@ export const rules = {
   '9': 'no timeline number is used twice: each promotion takes a higher number than any earlier one',
   '9-rewind': 'pg_rewind copies only from the primary that the record names',
   '9-step-down': 'a new primary stops if its promotion cannot be confirmed',
-  '10': 'a standby may be promoted even if it lacks the shutdown checkpoint of the old primary, because this checkpoint may never arrive',
+  '10': 'a promotion does not wait for the shutdown checkpoint of the old primary, because this checkpoint may never reach the standby',
   '11': 'the monitor call stops a primary if the record names another primary',
   '11-timeline': 'the monitor call also stops a primary whose timeline differs from the one in the record',
   '15': 'a member removes itself from the record before it runs pg_rewind',

@@ -32,8 +32,8 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
   const { stage, fresh, session, position } = manager;
   switch (stage) {
     case 'idle':
-      // Forget the open PostgreSQL session of `pgcm supervise`. Under rule 5 (rules.ts), this session is not used
-      // again, because each check for disconnected standbys opens a new one.
+      // With rule 5 (rules.ts), `pgcm supervise` opens a new PostgreSQL session each time it checks for disconnected
+      // standbys. It never reuses the old session, so the model can forget that session.
       return session && rules['5'] ? idle : manager;
     case 'closing':
     case 'altered':
@@ -74,14 +74,14 @@ function simplifiedAgent(
 }
 
 /**
- * Drops the PostgreSQL state that no longer matters. With rule 7 (rules.ts), every start of PostgreSQL overwrites
- * synchronous_standby_names (`names`). So this setting matters only on a running standby or primary.
+ * Drops the PostgreSQL state that no longer matters. For example, synchronous_standby_names (`names`) matters only on a
+ * running standby or primary. On any other member, the next start of PostgreSQL overwrites it (rule 7 in rules.ts).
  */
 function simplifiedPostgres({ rules }: World, { postgres, lost }: Member): Postgres {
   const isUp = postgres.run === 'standby' || postgres.run === 'primary';
   const names = isUp || !rules['7'] ? postgres.names : barrier;
-  // Forget the WAL of a destroyed host, unless rule 10 is off. If the rule is off, a standby is promoted only if it has
-  // the old primary's shutdown checkpoint. To check this, the model needs the old primary's WAL.
+  // With rule 10, the WAL of a destroyed host no longer matters. Without rule 10, the model must keep this WAL: before
+  // a promotion, it checks that the standby has the shutdown checkpoint from the old primary's WAL.
   const wal = lost && rules['10'] ? '' : postgres.wal;
   if (names === postgres.names && wal === postgres.wal) return postgres;
   return { ...postgres, names, wal };

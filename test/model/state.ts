@@ -11,8 +11,10 @@ export const nobody = -1;
 export type Names = number;
 /**
  * The barrier is a value of synchronous_standby_names that makes all commits wait. It asks for more standbys than can
- * ever connect: FIRST 1000 (names). If the rule `3-count` (rules.ts) is switched off, the model uses a weaker form:
- * FIRST n (names, dummy). Here n is the number of entries in the list, and `dummy` is a standby that never connects.
+ * ever connect: FIRST 1000 (names).
+ *
+ * If the safety rule `3-count` (rules.ts) is switched off, the model only adds a standby that never connects, as in
+ * FIRST 2 (B, dummy). This barrier is weaker, because two connections from B can satisfy it.
  */
 export const barrier: Names = 128;
 
@@ -38,7 +40,7 @@ export interface Sender {
   readonly names: Names;
   /** The WAL flush position that the standby has reported. */
   readonly flushed: number;
-  /** Whether the standby has WAL from an older timeline that the primary never received. */
+  /** Whether the standby got further on an older timeline than the primary did. */
   readonly diverged: boolean;
 }
 
@@ -68,12 +70,13 @@ export interface Postgres {
 }
 
 /**
- * The replication manager in `pgcm supervise` on a primary. It changes the set of promotable standbys in stages:
- * - idle: no change is in progress
- * - closing: synchronous_standby_names is the barrier with the old standby names: FIRST 1000 (old names)
- * - altered: the setting is now FIRST 1000 (new names); the manager checks that a test commit blocks
- * - proven: the barrier works; the manager writes the record once the new standby has flushed enough WAL
- * - recorded: the record is written; the manager must still make synchronous_standby_names match it
+ * The replication manager in `pgcm supervise` on a primary. It changes the set of promotable standbys.
+ * To add a standby, it goes through these stages:
+ * - idle: No change is in progress.
+ * - closing: The manager has set the barrier: synchronous_standby_names is FIRST 1000 (old names).
+ * - altered: The setting is now FIRST 1000 (new names). The manager checks that a test commit has to wait.
+ * - proven: The barrier works. The manager waits until the new standby has flushed the WAL up to `position`.
+ * - recorded: The record is written. The manager must still make synchronous_standby_names match the record.
  *
  * Two more stages occur only if a safety rule (rules.ts) is switched off:
  * - rollback (without rule 1): etcd did not answer a write, so the manager rereads the record
@@ -88,8 +91,8 @@ export interface Manager {
   /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
   /**
-   * The WAL position of the primary when the manager proved that the barrier blocks all commits. A standby that has
-   * flushed up to here has every acknowledged commit.
+   * The primary's WAL position at the start of the stage `proven`. The barrier blocks all later commits, so a standby
+   * that has flushed up to here has every acknowledged commit.
    */
   readonly position: number;
 }
@@ -139,8 +142,8 @@ export interface State {
 export interface Backup {
   readonly record: EntitlementRecord;
   /**
-   * The members that have seen a newer record than the one in this backup. They remember its version number outside
-   * etcd, so they will notice if this backup is restored.
+   * The members that have seen a newer record than the one in this backup. Outside etcd, they keep the version
+   * number of the newer record. So they will notice if this backup is restored.
    */
   readonly newer: Names;
 }

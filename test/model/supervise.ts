@@ -46,16 +46,16 @@ export class Supervise {
   }
 
   /**
-   * Starts to add a synchronous standby. Rule 3 (see rules.ts): the barrier must be in effect first. So whenever
-   * this method adds the standby to synchronous_standby_names, the new value also contains the barrier.
+   * Starts to add a synchronous standby. Rule 3 (see rules.ts): all commits must wait before etcd lists the standby as
+   * promotable. So this method always sets the barrier in synchronous_standby_names.
    */
   grow(wanted: Names): readonly ModelStep[] {
     const standbys = wanted & ~bit(this.id);
     if (count(standbys) > this.world.bounds.standbys) return [];
-    // With several synchronous standbys, set the barrier first and the names later. Walsenders reload the setting at
-    // different times. Suppose that one change set the barrier and also added standby D. D's walsender reloads first,
-    // so D now counts as synchronous. B's walsender still uses FIRST 2 (B, C). It could then release a commit that B
-    // and D have, but C does not.
+    // With several synchronous standbys, set only the barrier here. close() adds the new standby later. Doing both at
+    // once is unsafe, because walsenders reload the setting at different times. Suppose that standby D is added to
+    // FIRST 2 (B, C). D's walsender reloads first, so D now counts as synchronous. B's walsender has no barrier yet,
+    // and could release a commit that only B and D have. C may still be promoted, so that commit could be lost.
     const closes = this.seesCopies() && !this.isClosed();
     const names = (closes ? this.member.postgres.names : standbys) | barrier;
     const stage = closes ? 'closing' : 'altered';
@@ -80,8 +80,8 @@ export class Supervise {
   }
 
   /**
-   * Proves that the barrier is in effect. The proof is a test commit that is still waiting after all standbys have
-   * flushed it.
+   * Proves that the barrier is in effect. Supervise makes a test commit, and waits until all standbys have flushed it.
+   * If the commit still does not return, the barrier must be what blocks it.
    */
   prove(): readonly ModelStep[] {
     const { postgres } = this.member;
@@ -115,7 +115,7 @@ export class Supervise {
    * synchronous_standby_names. A walsender releases commits only if its copy lists its standby and has no barrier.
    *
    * The real `pgcm supervise` cannot see these copies. It reads sync_priority in pg_stat_replication instead. The
-   * barrier puts dummy names at the start of the list, so sync_priority rises when a walsender loads the barrier.
+   * barrier puts dummy names at the start of the list, so a high sync_priority shows that a walsender has the barrier.
    */
   private isClosed(): boolean {
     return walsendersOf(this.member.postgres).every(
@@ -198,7 +198,9 @@ export class Supervise {
 
   /**
    * Sets synchronous_standby_names to the standbys that etcd lists as promotable. If rule `3-copies` (see rules.ts) is
-   * on, the barrier stays until every walsender has loaded the new list.
+   * on, this takes two steps:
+   * 1. Set the new list together with the barrier.
+   * 2. Remove the barrier once every walsender has loaded the new list.
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;
@@ -222,8 +224,8 @@ export class Supervise {
 
   /**
    * Used only when rule 1 (see rules.ts) is switched off. Supervise has sent an update of the entitlement record, but
-   * etcd has not answered. So supervise rereads the record. If the update is not there, supervise undoes its change of
-   * synchronous_standby_names. This is unsafe, because etcd may still apply the update later.
+   * etcd has not answered. So supervise rereads the record. If the update is not there, supervise resets
+   * synchronous_standby_names to match the old record. This is unsafe, because etcd may still apply the update later.
    */
   settleByReading(): ModelStep {
     return this.manager.fresh && this.maySet()

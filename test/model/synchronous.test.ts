@@ -28,7 +28,7 @@ test('a standby that is connected twice counts as two synchronous standbys', () 
   assert.equal(releasedUpTo(rules, [walsender(b, B | C, 4), walsender(b, B | C, 5)]), 4);
 });
 
-test('while a reload adds standby D to FIRST 2 (B, C), B and D can release a commit without C', () => {
+test('standbys B and D can release a commit without C while a reload adds D to the setting FIRST 2 (B, C)', () => {
   // The walsender of B still has the old setting. The walsender of D already has the new one.
   const older = walsender(b, B | C, 5);
   const newcomer = walsender(d, B | C | D | barrier, 4);
@@ -40,8 +40,10 @@ test('while a reload adds standby D to FIRST 2 (B, C), B and D can release a com
   );
 });
 
-test('if standby B is connected twice, FIRST 1000 (B) blocks commits, but FIRST 2 (B, dummy) does not', () => {
-  // To block commits, pgcm sets FIRST 1000 (B). Without the rule `3-count`, it would set FIRST 2 (B, dummy).
+test('two connections from standby B satisfy the setting FIRST 2 (B, dummy), but not FIRST 1000 (B)', () => {
+  // To make all commits wait, pgcm sets synchronous_standby_names to FIRST 1000 (B). This value is the `barrier`.
+  // If the rule `3-count` (rules.ts) is off, the model uses a weaker barrier: FIRST 2 (B, dummy). `dummy` is a standby
+  // that never connects.
   const twice = [walsender(b, B | barrier, 4), walsender(b, B | barrier, 5)];
   assert.equal(releasedUpTo(rules, twice), none);
   assert.equal(releasedUpTo(rulesWithout('3-count'), twice), 4);

@@ -15,8 +15,8 @@ export const none = -1;
  * model, synchronous_standby_names has the form FIRST n (...), with exactly n names in the list.
  *
  * PostgreSQL does not check that every listed standby is connected. It counts walsenders instead, so a standby with two
- * walsenders can count twice. Each walsender has its own copy of the setting. A walsender is a *candidate* if this copy
- * contains the name of the standby that it serves. Each candidate decides on its own:
+ * walsenders can count twice. Each walsender has its own copy of synchronous_standby_names. A walsender is a
+ * *candidate* if this copy contains the name of its standby. Each candidate decides on its own:
  * - It sorts all candidates by sync_priority, and takes the first n.
  * - If there are fewer than n, or if it is not among them, it releases nothing.
  * - Otherwise it releases commits up to the lowest flush position of these n candidates.
@@ -28,9 +28,9 @@ export function releasedUpTo(rules: Rules, walsenders: readonly Walsender[]): nu
   let released = none;
   for (const own of walsenders) {
     if (!has(own.names, own.standby)) continue;
-    // To block all commits, pgcm sets FIRST 1000 (names). This is the rule `3-count` in rules.ts. If the rule is off,
-    // the model only adds the name of a standby that never connects, as in FIRST 2 (b, dummy). Then commits can still
-    // get through, because two connections from standby b satisfy FIRST 2.
+    // To block all commits, pgcm sets a *barrier*: FIRST 1000 (names). The model does the same if the rule `3-count`
+    // (see rules.ts) is on. If the rule is off, the barrier is weaker: FIRST 2 (b, dummy), where `dummy` never
+    // connects. Then commits can still get through, because two connections from standby b satisfy FIRST 2.
     if (rules['3-count'] && (own.names & barrier) !== 0) continue;
     const first = candidates(walsenders, own).slice(0, count(own.names));
     if (first.length < count(own.names) || !first.includes(own)) continue;

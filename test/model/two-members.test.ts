@@ -1,6 +1,6 @@
 import { testArenas } from './explored.js';
 
 export const onlyInFullRun =
-  'this file models two members under Pacemaker; the test `native-members` already covers the same rules and faults';
+  '`native-members` already tests the same rules and faults with two members, but without Pacemaker';
 
 testArenas(({ bounds, native }) => bounds.members === 2 && native !== true);

@@ -1,6 +1,8 @@
 /**
- * The model's representation of a member's write-ahead log: a string with one character per WAL record. A letter is a
- * commit, a digit is the start of the timeline with this number, and `.` is a shutdown checkpoint.
+ * The model's representation of a member's write-ahead log: a string with one character per WAL record.
+ * - A letter is a commit.
+ * - A digit starts a timeline. For example, `2` starts timeline 2.
+ * - `.` is a shutdown checkpoint.
  *
  * PostgreSQL compares two logs only by position and timeline number, so it can mistake different logs for equal ones.
  * In the model, each commit has its own letter. So the model can check whether two logs really contain the same

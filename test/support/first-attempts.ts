@@ -11,8 +11,8 @@ const hints: readonly ClusterHint[] = [
 
 /**
  * Returns the results of the first `count` attempts to read the cluster state. Each result is a state or an error.
- * A hint adjusts how often pgcm polls the cluster manager. This function sends every kind of hint once, and then waits
- * for the results.
+ * A hint adjusts how often pgcm polls the cluster manager. To test that no hint stops the polling, this function sends
+ * every kind of hint once before it waits for the results.
  */
 export async function firstAttempts(
   manager: Pick<ClusterManager, 'follow' | 'hint'>,

@@ -13,7 +13,7 @@ const fillBuffers = `
   CHECKPOINT`;
 /**
  * Updates old_rows. Then reads the large table `filler` several times, to evict the changed pages from shared_buffers.
- * Eviction writes them to disk without a checkpoint.
+ * PostgreSQL writes evicted pages to disk, so no checkpoint is needed.
  */
 const changeOldRows = `
   SET synchronous_commit = local; SET enable_seqscan = off; SET enable_bitmapscan = off;
@@ -22,8 +22,10 @@ const changeOldRows = `
 
 /**
  * Cuts the primary off from all other nodes. Then updates old_rows on the isolated primary, and makes PostgreSQL write
- * the changed pages to disk. The new primary never gets these changes. Nobody updates old_rows on the new primary, so
- * replaying its WAL would not repair these pages. The old primary needs pg_rewind or a new base backup to rejoin.
+ * the changed pages to disk. A standby becomes the new primary, and never gets these changes.
+ *
+ * Nobody updates old_rows on the new primary, so the new WAL never overwrites the changed pages on the old primary. To
+ * rejoin, the old primary therefore needs pg_rewind or a new base backup.
  */
 export async function changedPages(site: Site): Promise<ActiveFault | undefined> {
   const primary = await site.primary();

@@ -10,8 +10,8 @@ import { cutPower, type ActiveFault } from './power.js';
 
 const changeMs = 4_000;
 /**
- * How long clients write while the asynchronous standby is cut off. Keep this time short, so that `pgcm supervise` does
- * not notice that the standby is cut off.
+ * How long clients write while the asynchronous standby is cut off. Keep this time short: the standby must still look
+ * healthy to `pgcm supervise` when the next fault strikes.
  */
 const behindMs = 700;
 /** Returns SQL that generates WAL. Unlike an INSERT, this SQL does not wait for the synchronous standby. */
@@ -20,8 +20,8 @@ const wal = (megabytes: number): string =>
 const lastWal = wal(4);
 const commonWal = wal(2);
 /**
- * How long divergedStandby() waits for new WAL to replicate. Keep this time short, so that `pgcm supervise` does not
- * notice that one standby is cut off.
+ * How long divergedStandby() waits for new WAL to replicate. One standby is cut off during the second wait. Keep this
+ * time short: that standby must still look healthy to `pgcm supervise` when the primary loses its power.
  */
 const lastWalMs = 500;
 const entitledAgainMs = 8_000;
@@ -31,8 +31,9 @@ const claimMs = 8_000;
 const unconfirmedMs = 1_000;
 
 /**
- * Kills PostgreSQL on the synchronous standby. The entitlement record in etcd lists this standby as promotable, so pgcm
- * must update the record. This function waits up to 4 s for the update, and then cuts the power of the primary.
+ * Kills PostgreSQL on the synchronous standby. pgcm must then remove this standby from the entitlement record in etcd,
+ * which lists the promotable nodes. This function waits up to 4 s for the record to change, and then cuts the power of
+ * the primary.
  */
 export async function powerAtChange(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
@@ -63,7 +64,7 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
   const entitled = await entitledStandby(site, primary, fault.draws[0] ?? 0);
   const other = (await site.nodes()).find((name) => name !== primary && name !== entitled);
   if (primary === undefined || entitled === undefined || other === undefined) return undefined;
-  // This network fault needs no clean-up, because it ends when the primary loses its power.
+  // misroute() sets a wrong ARP entry on the primary. No clean-up is needed: the power loss below clears the entry.
   await misroute(site, primary, other, 'one way');
   await site.wait(behindMs);
   const change = recordChange(site, 1_500 + 1_500 * (fault.draws[6] ?? 0));
@@ -81,24 +82,24 @@ export async function staleSuccessor(site: Site, fault: PlannedFault): Promise<A
 
 /**
  * The last WAL of the primary reaches only the asynchronous standby. Then the primary loses its power, and the
- * synchronous standby is promoted without this WAL. So the asynchronous standby has diverged. For a while, this standby
- * reports a higher LSN than the new primary has reached. As soon as etcd lists a promotable standby again, the new
- * primary loses its power, too.
+ * synchronous standby is promoted without this WAL. So the asynchronous standby has diverged. For a while, it reports
+ * a higher LSN than the new primary, so pgcm could wrongly list it as promotable. As soon as etcd lists a promotable
+ * standby again, the new primary loses its power, too.
  */
 export async function divergedStandby(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const primary = await site.primary();
   const entitled = await entitledStandby(site, primary, fault.draws[0] ?? 0);
   if (primary === undefined || entitled === undefined) return undefined;
-  // The diverged standby can connect to the new primary only if the standby's last WAL file contains the point where
-  // the new timeline forks off. So start a new WAL file now, which has room for all WAL that the test writes below.
+  // The test needs the diverged standby to stream from the new primary. This works only if the new timeline forks off
+  // within the standby's last WAL file. So all WAL that the test writes below must fit into one file. Start a new file.
   await site.attempt(primary, ...psql, 'SELECT pg_switch_wal()');
   // After the failover, the diverged standby requests its last WAL file again from the start. During this transfer,
   // pg_stat_replication shows the standby as `streaming`, so pgcm could mistake it for a healthy standby. To make the
-  // transfer take longer, write some WAL now, and throttle the future primary's network.
+  // transfer take longer, add some WAL to that file now, and throttle the future primary's network.
   await site.attempt(primary, ...psql, commonWal);
   await site.wait(lastWalMs);
   await sendSlowly(site, entitled);
-  // Cut off the synchronous standby. This network fault ends when the primary loses its power.
+  // Cut off the synchronous standby with a wrong ARP entry on the primary. The power loss below clears the entry.
   await misroute(site, primary, entitled, 'one way');
   await site.attempt(primary, ...psql, lastWal);
   await site.wait(lastWalMs);
@@ -119,9 +120,9 @@ export async function divergedStandby(site: Site, fault: PlannedFault): Promise<
 
 /**
  * The primary loses its power. A standby writes to etcd that it is about to be promoted (its *claim*). Then the test
- * freezes etcd. The standby becomes the primary, but cannot confirm its promotion in etcd. The new primary accepts
- * writes, but must not acknowledge them. Then the new primary loses its power, too. If another node becomes the
- * primary, every node must discard the unacknowledged writes.
+ * freezes etcd. The standby becomes the primary, but cannot confirm its promotion in etcd. Clients can already write to
+ * the new primary, but it must not acknowledge their commits while its promotion is unconfirmed. Then the new primary
+ * loses its power, too. If another node becomes the primary, every node must discard the unacknowledged writes.
  */
 export async function lostClaim(site: Site, fault: PlannedFault): Promise<ActiveFault | undefined> {
   const claim = recordThat(site, (record) => !record.includes('"claimant":""'), claimMs);

@@ -57,8 +57,8 @@ export function spanOf(kind: FaultKind): readonly [least: number, most: number] 
   if (/^power|successor|claim|diverged/.test(kind)) return [500, 12_000];
   if (/^(cut|changed)/.test(kind)) return [300, 12_000];
   if (kind.startsWith('stop')) return [300, 12_000];
-  // Freeze the host for less than 10 s. The host's init process is not frozen. After 10 s, its watchdog would restart
-  // the frozen services.
+  // The fault `freeze host` stops every process except init, and init restarts a service that is frozen for 10 s. To
+  // avoid such a restart, end the fault earlier.
   if (kind === 'freeze host') return [300, 8_000];
   if (kind === 'full disk') return [2_000, 8_000];
   if (kind === 'cold start') return [500, 5_000];

@@ -14,8 +14,8 @@ export function lost(
  * Finds primaries that acknowledged writes at the same time. There are two cases:
  * - Two servers acknowledged writes on the same timeline.
  * - A new primary (on a higher timeline) acknowledged its first write. After that moment, a client sent a write to an
- *   old primary, and the old primary acknowledged it. Writes sent before that moment are no conflict, because their
- *   acknowledgements may simply have been delayed.
+ *   old primary, and the old primary acknowledged it. This check uses the time at which the client sent the write. A
+ *   late acknowledgement alone proves nothing, because it may have been delayed on its way to the client.
  * @returns one sentence for each conflict
  */
 export function conflicts(acknowledged: readonly Acknowledged[]): readonly string[] {

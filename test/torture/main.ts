@@ -21,7 +21,7 @@ process.exitCode = await runProgram('torture', async (signal) => {
 
 function list(): void {
   print(`Kinds of faults: ${faultKinds.join(', ')}`);
-  print(`Faults that can start a series (--opener): ${openers.join(', ')}`);
+  print(`Kinds that can start a series of faults (--opener): ${openers.join(', ')}`);
   print('Bugs for --plant:');
   for (const { name, says, clusters } of plants)
     print(`  ${name.padEnd(24)} ${says} (${clusters.join(', ')})`);

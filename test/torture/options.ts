@@ -7,10 +7,10 @@ import { clusters, kindsWith, openers, type FaultKind, type TortureCluster } fro
 
 export const help = `Usage: npm run torture -- [OPTIONS]
 
-This test starts a real cluster on this machine. While clients write to the cluster, the test causes series of random,
-overlapping faults. After each series, the cluster must recover without help. Then the test checks that every
-acknowledged row still exists, and that two primaries never acknowledged writes at the same time (docs/torture.md).
-A failed check is called a violation.
+This test starts a real cluster on this machine. While clients write to the cluster, the test causes one series of
+faults after another. The faults are random and overlap. After each series, the cluster must recover without help.
+Then the test checks that every acknowledged row still exists, and that two primaries never acknowledged writes at the
+same time (docs/torture.md). A failed check is called a violation.
 
 Options
   --minutes N    cause faults for N minutes (default: 10); on a slow machine, the run may take twice as long

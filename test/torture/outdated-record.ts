@@ -17,7 +17,8 @@ const nobodyMs = 5_000;
  * - Back up etcd.
  * - Stop a standby that the record lists, so that this standby misses some commits.
  * - Restore the backup, and start the standby again. The restored record wrongly lists this standby as promotable.
- * - Cut the power of the primary. pgcm must not promote any member.
+ * - Cut the power of the primary. pgcm must not promote any member, because the second standby has seen a newer record
+ *   and knows that the restored record is outdated.
  * - Run `pgcm adopt` on the second standby, which has every commit. The command writes a new record.
  *
  * Returns what went wrong, or undefined if the test passed.
@@ -78,7 +79,8 @@ async function restoreOldRecord(site: Site, { primary, removed, successor }: Mem
 
 async function promotedOf(site: Site, names: readonly string[]): Promise<string | undefined> {
   // A wrongly promoted member might have stopped by now, and would then not answer pg_is_in_recovery(). So first ask
-  // site.primary() which node acknowledged the latest write. It ignores the old primary, whose host is switched off.
+  // site.primary() which node acknowledged the latest write. site.primary() never returns the old primary, because that
+  // host is switched off.
   const acknowledged = await site.primary();
   if (acknowledged !== undefined) return acknowledged;
   for (const name of names) if ((await isInRecovery(site, name)) === 'f') return name;

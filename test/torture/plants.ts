@@ -118,7 +118,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'claim-without-asking',
-    says: 'a member trusts the entitlement record and becomes the primary, without asking the others for a newer record',
+    says: 'a member becomes the primary without asking whether other members have seen a newer entitlement record',
     clusters: ['native'],
     edits: [
       {
@@ -147,7 +147,7 @@ export const plants: readonly Plant[] = [
   },
   {
     name: 'trimmed-wal',
-    says: 'before an old primary starts again, pgcm removes the WAL that the new primary never had, so pg_rewind never runs',
+    says: 'pgcm hides that an old primary has diverged by truncating its WAL before the restart, so pg_rewind never runs',
     clusters: ['native'],
     edits: [
       {

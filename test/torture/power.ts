@@ -10,7 +10,7 @@ export interface ActiveFault {
   readonly end?: () => Promise<string | undefined>;
 }
 
-/** Cuts the power of all these hosts at once. Ending the fault switches them on one by one, in random order. */
+/** Cuts the power of all these hosts at once. The fault's `end` starts the hosts one by one, in random order. */
 export async function cutPower(
   site: Site,
   names: readonly (string | undefined)[],

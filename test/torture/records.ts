@@ -53,6 +53,6 @@ export interface WritersConfig {
   readonly targets: readonly WriterTarget[];
   readonly table: string;
   readonly seconds: number;
-  /** Statements per second of each client. */
+  /** The number of statements that each client sends per second. */
   readonly rate: number;
 }

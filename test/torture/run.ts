@@ -19,24 +19,25 @@ import { Writers } from './writers.js';
 
 const minuteMs = 60_000;
 /**
- * The database clients exit by themselves this many seconds after the run's time limit. So they do not run for ever if
- * the test is killed.
+ * If the test is killed, it cannot stop its database clients. So the clients exit by themselves, this many seconds
+ * after the run's time limit.
  */
 const spareSeconds = 1_200;
 const followMs = 250;
 const quickSwitchOnMs = 1_000;
 const minFaultsPerMinute = 6;
 /**
- * A run of at least this many minutes must include every kind of fault. Runs with `--opener` are exempt. Some kinds can
- * occur only as the first fault of a storm (burst of faults), and `--opener` makes every storm start with the same
- * kind.
+ * A run of at least this many minutes must include every kind of fault.
+ *
+ * Faults come in bursts, called storms. A few kinds of fault, the openers, can occur only at the start of a storm. With
+ * `--opener`, every storm uses the same opener, so the other openers never occur. Such a run is therefore exempt.
  */
 const minutesForAll = 10;
 
 export interface TortureResult {
   readonly violations: readonly string[];
   readonly figures: Readonly<Record<string, unknown>>;
-  /** Contains timeline.txt, the log of this test. After a violation, it also contains the logs of all hosts. */
+  /** The folder with the test's log, timeline.txt. If a check fails, the logs of all hosts are saved here too. */
   readonly folder: string;
 }
 
@@ -124,10 +125,10 @@ class TortureRun {
     return minutes < maxExtension * this.options.minutes && this.#coverageViolations().length > 0;
   }
 
-  /** Reports a violation if there were too few faults, or too few kinds of faults. Such a run proves nothing. */
+  /** A run with too few faults, or too few kinds of faults, proves nothing. So report such a run as a violation. */
   #coverageViolations(): readonly string[] {
     const { minutes, cluster, opener } = this.options;
-    // The minimum depends on the requested duration, not on the elapsed time. So extending a run does not raise it.
+    // Use the requested duration, not the elapsed time, so that an extended run does not need even more faults.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
     const missing =

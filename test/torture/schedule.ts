@@ -30,10 +30,12 @@ const [fewest, most] = [11, 13];
 const openingMs = 6_000;
 
 /**
- * Plans the faults. The same seed and options give the same plan. There is one exception: if a storm has to skip a
- * fault, again() adds that fault to a later storm. Each storm starts with an opener: a fault that can be injected only
- * while the cluster is still healthy. The other kinds of faults are dealt like a shuffled deck of cards: every kind is
- * used once before any is repeated.
+ * Plans the faults. Each storm starts with an opener: a fault that can be injected only while the cluster is still
+ * healthy. The other kinds of faults are dealt like a shuffled deck of cards: every kind is used once before any is
+ * repeated.
+ *
+ * The same seed and options normally give the same plan. But if a storm has to skip a fault, again() puts that fault
+ * back into the deck, which changes the later storms.
  */
 export class FaultSchedule {
   readonly #random: Random;
@@ -88,7 +90,7 @@ export class FaultSchedule {
   #plan(kind: FaultKind, from: number, to: number): PlannedFault {
     const at = this.#random.between(from, to);
     const [least, longest] = spanOf(kind);
-    // Make more than a third of the faults very short, because short faults are as dangerous as long ones.
+    // Short faults are as dangerous as long ones. So, in one of three cases, force a very short duration.
     const span = this.#random.next() < 1 / 3 ? this.#random.between(0, 0.15) : this.#random.next();
     const draws = Array.from({ length: 8 }, () => this.#random.next());
     return { at, kind, lasts: least + (longest - least) * span, draws };

@@ -86,6 +86,6 @@ export class Site {
     const missing = await missingInCluster(this.cluster.playground).catch(messageOf);
     if (missing !== undefined) return missing;
     const silent = this.writers.silent(2_000);
-    return silent.length === 0 ? undefined : `answers to the clients of ${silent.join(', ')}`;
+    return silent.length === 0 ? undefined : `a successful write from each client of ${silent.join(', ')}`;
   }
 }

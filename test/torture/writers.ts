@@ -80,16 +80,16 @@ export class Writers {
   }
 
   /**
-   * Finds the clients with no acknowledged write in the last `withinMs`. Returns the name of each client's target, such
-   * as "PgBouncer on app01".
+   * Finds the clients with no acknowledged write in the last `withinMs`. For each of them, returns the name of the
+   * service that it connects to, such as "PgBouncer on app01".
    */
   silent(withinMs: number): readonly string[] {
     return this.#without((record) => record.done, machineClock() - withinMs);
   }
 
   /**
-   * Finds the clients with no acknowledged write, ignoring writes that were sent before `moment`. Returns the name of
-   * each client's target.
+   * Finds the clients with no acknowledged write since `moment`. A write counts only if the client sent it at `moment`
+   * or later. The result has the same form as for `silent`.
    */
   notAnsweredSince(moment: number): readonly string[] {
     return this.#without((record) => record.sent, moment);

@@ -63,7 +63,7 @@ describe('quoting of untrusted text', () => {
     assert.equal(quote('x'.repeat(100), 5), '"xxxxx... (100 characters)"');
   });
 
-  it('is used in error messages', () => {
+  it('the error message for an invalid address escapes control characters', () => {
     assert.throws(
       () => parseAddress('a\u009bb'),
       (error) => !/[\u007f-\u009f]/.test(describeError(error)),

@@ -66,7 +66,7 @@ describe('pgcm adopt', () => {
     assert.ok(counter > 42);
     assert.ok(
       highest > 8,
-      `etcd already knows timeline 8, so the highest timeline in the new record must be above 8, but it is ${highest}`,
+      `the new record must skip all used timelines; etcd shows that timeline 8 was used, but the record's highest timeline is ${highest}`,
     );
     assert.ok(store.topologyRemoved);
     assert.ok(said.some((line) => line.startsWith('pg02: the node is offline, and no program listens')));

@@ -48,7 +48,7 @@ function loss(changes: Partial<LossResult> = {}): LossResult {
 }
 
 describe('the benchmark results for the loss of a primary', () => {
-  it('split the time without writes into the time that the cluster manager needed, and the remaining overhead', () => {
+  it('divide the write stall into two parts: the time that the cluster manager needed, and the overhead', () => {
     const { stall, manager, overhead, maxWait } = lossFigures(loss());
     assert.deepEqual(
       { stall, manager, overhead, maxWait },
@@ -85,7 +85,7 @@ describe('the benchmark results for the loss of a primary', () => {
     assert.deepEqual(fencing_ms, { min: 40, median: 65, max: 90 });
   });
 
-  it('take the duration of the most recent fencing of a host from the Pacemaker log', () => {
+  it('use the Pacemaker log to find out how long the last fencing of a host took', () => {
     const log = [
       'Nov 30 15:20:00.100 pg02 pacemaker-controld  [1] (controld_execute_fence_action) 	notice: Requesting fencing (off) of node pg01 | action=1 timeout=60000',
       'Nov 30 15:20:09.000 pg02 pacemaker-controld  [1] (tengine_stonith_callback) 	notice: Fence operation 2 for pg01 succeeded',

@@ -61,7 +61,7 @@ describe('the table that compares the failover tools', () => {
     const run = peerRun(observation);
     const figures = summarisePeer([run, { ...run, stall: 330, errors: 0 }]);
     assert.deepEqual(table('switchover', [{ title: 'one', figures }]), [
-      '| planned switchover | no write for | slowest write | errors | most errors for one client | lost | in doubt |',
+      '| planned switchover | no write for | slowest write | errors | most errors for one client | lost writes | writes in doubt |',
       '| --- | ---: | ---: | ---: | ---: | ---: | ---: |',
       '| one | 1.17 s (0.33–2.01) | 0.10 s | 2 (0–3) | 2 | 2 | 2 |',
     ]);

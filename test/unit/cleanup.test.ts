@@ -39,8 +39,8 @@ let onUnmigrate: () => void | Promise<void>;
 beforeEach(() => {
   lock = new FakeLock();
   requests = new FakePauseRequests(lock);
-  // By default, the fake deletes the pause request when the failover lock is released. Turn that off, because real etcd
-  // keeps the request until the switchover's lease expires.
+  // By default, the fake deletes the pause request together with the failover lock. Turn that off. When a clean-up
+  // deletes the lock of a dead switchover in real etcd, the pause request stays until its lease expires.
   lock.onEnd = () => undefined;
   proxies = new FakeProxyRegistry();
   lines = [];
@@ -260,7 +260,7 @@ describe('pgcm cleanup', () => {
   });
 
   for (const listed of [[DEAD], []]) {
-    it(`cancels the move of the primary before it resumes clients (pending moves reported: ${listed.length})`, async () => {
+    it(`cancels the move of the primary before it resumes clients (the nodes report ${listed.length} pending moves)`, async () => {
       runDied();
       moves = listed;
       const before = [...paused];
@@ -282,7 +282,7 @@ describe('pgcm cleanup', () => {
   }
 
   for (const listed of [[DEAD], []]) {
-    it(`keeps clients paused if no node can cancel the move (pending moves reported: ${listed.length})`, async () => {
+    it(`keeps clients paused if no node can cancel the move (the nodes report ${listed.length} pending moves)`, async () => {
       runDied();
       moves = listed;
       const before = [...paused];
@@ -299,7 +299,7 @@ describe('pgcm cleanup', () => {
     deaf = true;
     const left = await clean();
     assert.deepEqual(left, [
-      'the cluster manager still has the request of switchover dead-run to move the primary',
+      'the cluster manager still has a request to move the primary, left by switchover dead-run',
     ]);
   });
 });

@@ -37,7 +37,7 @@ async function ended(child: ChildProcess): Promise<Ended> {
 
 /**
  * Whether the program has set its signal handlers. SigCgt shows which signals a process catches (man proc_pid_status).
- * This function checks SIGHUP, because Node itself catches SIGINT and SIGTERM before pgcm sets any handler.
+ * Node itself catches SIGINT and SIGTERM from the start. Only pgcm catches SIGHUP, so this function checks SIGHUP.
  */
 function isReady({ pid }: ChildProcess): boolean {
   const status = readFileSync(`/proc/${pid ?? 0}/status`, 'utf8');
@@ -46,8 +46,8 @@ function isReady({ pid }: ChildProcess): boolean {
 }
 
 /**
- * Whether the program has opened the pipe /dev/fd/3. Until then, the test must keep the write end of the pipe open.
- * Otherwise the program would block forever in open().
+ * Whether the program has opened the pipe /dev/fd/3. The test must wait for this before it closes the write end of the
+ * pipe, because open() blocks forever on a pipe that has no writer.
  */
 function isReading({ pid }: ChildProcess): boolean {
   const folder = `/proc/${pid ?? 0}/fd`;

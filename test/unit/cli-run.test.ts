@@ -96,7 +96,7 @@ describe('help', () => {
     );
   });
 
-  it('says that promote-timeout takes its default from pause-expiry', async () => {
+  it('says that the option promote-timeout defaults to the value of pause-expiry', async () => {
     const { stdout } = await pgcm(['failover', '--help']);
     assert.match(stdout, /--promote-timeout DURATION {2}\(default: the value of pause-expiry\)/);
   });

@@ -102,7 +102,7 @@ describe('cluster-config', () => {
     });
   }
 
-  it('crm: prints only comments that crmsh can store as XML comments', async () => {
+  it('crm: each printed comment is also valid as an XML comment, because crmsh stores comments in XML', async () => {
     for (const switches of [[], ['--no-fencing']]) {
       const comments = (await rendered('crm', playground, switches))
         .split('\n')

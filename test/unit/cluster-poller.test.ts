@@ -28,8 +28,8 @@ describe('the code that polls the cluster manager', () => {
     });
     const running = poller.run(() => undefined, done.signal);
     await delay(1);
-    // This hint arrives during the first poll, so the second poll follows without a pause. The hint also cuts the poll
-    // interval to 30 ms. But the poller must pause at least as long as the last poll took, which is 60 ms here.
+    // This hint requests one immediate poll, so the test ignores the first pause. The hint also cuts the poll interval
+    // to 30 ms. The later pauses must still last 60 ms, because each poll takes 60 ms.
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));

@@ -149,7 +149,8 @@ describe('writing the config file', () => {
 
   it('keeps the old file after a crash before the rename, and cleans up on the next write', async () => {
     writeFileSync(file, 'old');
-    // writeConfigFile() checks its AbortSignal just before the rename. This fake signal then kills the process.
+    // writeConfigFile() reads `signal.aborted` just before the rename. Pass a fake AbortSignal that kills the process
+    // at that moment.
     const writer = writeElsewhere('', "{ get aborted() { process.kill(process.pid, 'SIGKILL'); } }");
     assert.equal(
       writer.signal,
@@ -215,13 +216,13 @@ app_ro = host={{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each
     assert.deepEqual(lines(), ['app = host=10.77.0.11 port=5432 dbname=app']);
   });
 
-  it('marks a read-only database for pausing only if that database might point to the primary', async () => {
+  it('lists a read-only database among the databases to pause only if it might point to the primary', async () => {
     template(READ_ONLY);
     const config = await open();
     assert.deepEqual(
       config.follows,
       ['app', 'app_ro'],
-      'before the first write, app_ro must be listed: in an old pgbouncer.ini, it might point to the primary',
+      'before the first write, app_ro must be paused too: an old pgbouncer.ini might point it to the primary',
     );
     await config.write(viewAt('10.77.0.11', undefined, 'primary'), never);
     assert.deepEqual(lines()[1], 'app_ro = host=10.77.0.11 port=5432 dbname=app');

@@ -314,7 +314,7 @@ describe('password files and TLS files', () => {
     );
   });
 
-  it('the environment overrides the TOML file, even if a password replaces a password file or vice versa', async () => {
+  it('the environment overrides the TOML file, even if one sets a password and the other sets a password file', async () => {
     const file = password('from-file');
     const { config } = await load({
       command: 'proxy',

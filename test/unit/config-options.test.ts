@@ -259,7 +259,7 @@ describe('the options', () => {
       );
   });
 
-  it('are not written into the docs if the marker options:end comes before options:start', () => {
+  it('cannot be inserted into a document whose start and end markers are in the wrong order', () => {
     assert.throws(() => withOptionTables('# x\n<!-- options:end --><!-- options:start -->'), /options:start/);
   });
 });

@@ -7,7 +7,7 @@ import { abortError, runWithDeadline, sleep, withEither } from '../../src/util/d
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
 
-/** If a test read `signal.aborted` directly, TypeScript would assume that the value never changes between two reads. */
+/** Tests use this function because TypeScript wrongly assumes that `signal.aborted` never changes between two reads. */
 const isAborted = (signal: AbortSignal | undefined): boolean => signal?.aborted === true;
 
 describe('runWithDeadline', () => {

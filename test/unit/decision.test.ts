@@ -7,7 +7,7 @@ import { healthyTopology, member } from '../fakes/manager.js';
 const promoted = { promotedHere: true };
 const asBefore = { promotedHere: false };
 
-/** What the cluster manager shows during a failover from pg01 to pg02, while no member is the primary. */
+/** Returns the cluster manager's view during a failover from pg01 to pg02, while no member is the primary. */
 function between(pg01: Parameters<typeof member>[1]): Topology {
   return {
     quorum: true,

@@ -52,7 +52,7 @@ async function lostAfter(lease: Lease, start: number): Promise<number> {
 }
 
 describe('a lease', () => {
-  it('is lost after 90% of its TTL without a renewal; the TTL counts from when the lease was requested', async () => {
+  it('is lost after 90% of its TTL if it is not renewed; the TTL starts when the lease is requested', async () => {
     const etcd = new FakeLeases(fails);
     etcd.grantAfter = 1_500;
     const start = performance.now();
@@ -96,7 +96,7 @@ describe('a lease', () => {
     const took = await lostAfter(lease, start);
     assert.ok(
       took < 5_000,
-      `the lease must be lost at the first keep-alive, which is sent after 2 s, but was lost after ${took} ms`,
+      `the lease was lost after ${took} ms; it must be lost at the first keep-alive (after 2 s)`,
     );
     assert.match(String(lease.lost.reason), /etcd says that the lease has ended/);
   });
@@ -122,7 +122,7 @@ describe('a lease', () => {
     await eventually(() => lost === 300, { limit: 5_000, every: 50 });
   });
 
-  it('names the missing reply as the reason, if it is lost while a keep-alive hangs', async () => {
+  it('is lost with the reason "no reply has arrived" if a keep-alive hangs', async () => {
     const etcd = new FakeLeases(() => new Promise(() => undefined));
     const lease = await Lease.grant(etcd, 3, forever);
     await lostAfter(lease, 0);

@@ -11,8 +11,8 @@ type Over<T> = (elapsed: number) => T;
 /**
  * A fake etcd in which a switchover holds the failover lock. The switchover counts as alive while its process keeps
  * renewing the lock's lease.
- * @param remaining the lease's remaining TTL in ms, or undefined once the lease has expired
- * @param term the Raft term of etcd. The term increases when etcd elects a new leader
+ * @param remaining - Returns the lease's remaining TTL in ms, or undefined once the lease has expired.
+ * @param term - Returns etcd's Raft term, a number that increases when etcd elects a new leader.
  */
 function etcdWith(remaining: Over<number | undefined>, term: Over<bigint>): LockViewCalls {
   const begun = monotonic();

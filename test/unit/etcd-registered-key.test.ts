@@ -22,7 +22,7 @@ describe('a registered key', () => {
     assert.equal(key.dueIn('b', 0), 0);
   });
 
-  it('is not rewritten when an etcd watch reports the last write of this process, or an earlier change', () => {
+  it('is not rewritten when an etcd watch reports our own last write, or a change before that write', () => {
     const key = new RegisteredKey();
     key.see(kv(10n), 10n);
     key.wrote('a', 10n);

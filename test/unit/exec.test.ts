@@ -119,7 +119,8 @@ describe('exec', () => {
     // Wait synchronously, so that Node.js cannot read the program's stderr before the abort.
     execFileSync(...sh(`until test -e ${written}; do sleep 0.01; done`), { timeout: usual.timeout });
     controller.abort();
-    // `exec` waits only 500 ms for the last output of a killed program. Block the event loop for longer than that.
+    // `exec` waits only 500 ms for the last output of a killed program. Block the event loop for longer than that,
+    // to check that `exec` still reads the output when its timer has already expired.
     execFileSync('sleep', ['0.6']);
     await assert.rejects(call, { code: 'aborted' });
     assert.equal(stderr, 'last words\n');

@@ -37,7 +37,7 @@ describe('the fault cases', () => {
     }
   });
 
-  it('cover every victim, both signals and every step, even with --subset', () => {
+  it('send both SIGKILL and SIGSTOP to every victim, and cover every step, even with --subset', () => {
     for (const victim of victims) {
       for (const signal of signals) {
         const found = subset.some((one) => one.victim === victim && one.signal === signal);

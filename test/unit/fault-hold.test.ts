@@ -13,8 +13,8 @@ after(() => rmSync(folder, { recursive: true }));
 const file = join(folder, 'hold');
 
 /**
- * `npm run test:faults` blocks a step of a switchover until the test has killed or frozen a process. The step waits as
- * long as the file `hold` exists. The step can wait at one of three points:
+ * The fault tests (`npm run test:faults`) block a step of a switchover while they kill or freeze a process. The step
+ * waits as long as the file `hold` exists. The step can wait at one of three points:
  *     begin   before the step starts
  *     answer  after the step has sent a request to a node, but before it gets the reply
  *     end     after the step has done its work

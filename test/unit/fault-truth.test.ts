@@ -50,7 +50,7 @@ describe('the result of a switchover (exit status, log, and report in etcd)', ()
     it(`is inconsistent: ${what}`, () => assert.match(found.join('; '), expected));
   }
 
-  it('needs no report if pgcm failover was unable to write one', () => {
+  it('is consistent without a report if pgcm failover could not write the report', () => {
     assert.deepEqual(contradictions(6, 6, undefined, false), []);
   });
 });

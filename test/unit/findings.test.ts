@@ -174,12 +174,12 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'unreachable', 'pg03', /connection refused/],
     },
     {
-      what: 'supervise cannot log in to run a checkpoint, and the primary recently wrote at most 1 GB of WAL',
+      what: 'pgcm cannot log in to run a checkpoint, and the primary recently wrote at most 1 GB of WAL',
       change: withoutRole(1_024 ** 3),
       finds: ['notice', 'no-role', 'pg01', /\(no password\).*up to 1GB/],
     },
     {
-      what: 'supervise cannot log in to run a checkpoint, and the primary recently wrote more than 1 GB of WAL',
+      what: 'pgcm cannot log in to run a checkpoint, and the primary recently wrote more than 1 GB of WAL',
       change: withoutRole(1_024 ** 3 + 1),
       finds: ['overridable', 'no-role', 'pg01', /\(no password\).*up to 1025MB/],
     },
@@ -312,7 +312,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         'notice',
         'no-history',
         '',
-        /^the history does not show .* how long clients wait.*; the wait is limited to 25s \(pause-expiry\)$/,
+        /^the history of switchovers does not show .* how long clients will wait.*; the wait is limited to 25s \(pause-expiry\)$/,
       ],
     },
     {
@@ -332,7 +332,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         reportOf('not-begun', { status: 6, steps: [{ name: 'migrate', ms: 1, error: 'lost' }, released] }),
         reportOf('unpaused', { pause: 0 }),
       ),
-      finds: ['notice', 'no-history', '', /the history does not show/],
+      finds: ['notice', 'no-history', '', /the history of switchovers does not show/],
     },
     {
       what: 'a report in the history cannot be parsed',
@@ -384,7 +384,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
     },
     {
-      what: 'a PostgreSQL node has lost its only proxy, so nothing would point its PgBouncer to the new primary',
+      what: 'the only proxy on a PostgreSQL node is gone, so nothing would point the PgBouncer there to the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
       finds: [
         'overridable',

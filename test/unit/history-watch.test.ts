@@ -56,7 +56,7 @@ describe('the metric that counts switchovers', () => {
   const counted = (): Record<string, number> =>
     Object.fromEntries([...watch.outcomes].filter(([, count]) => count > 0));
 
-  it('exists for every outcome that a switchover can have', () => {
+  it('has a counter for every possible outcome of a switchover', () => {
     running = Promise.resolve();
     assert.deepEqual([...switchoverOutcomes].sort(), [...Object.keys(exitStatus), 'interrupted'].sort());
   });

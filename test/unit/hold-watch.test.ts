@@ -36,7 +36,7 @@ class FakePauses {
   release(reason: PauseReason): Promise<'running' | 'held'> {
     if (this.refusals > 0) {
       this.refusals -= 1;
-      return Promise.reject(new PgcmError('unavailable', 'the console is gone'));
+      return Promise.reject(new PgcmError('unavailable', 'PgBouncer is unreachable'));
     }
     this.#set(this.status.value.reasons.filter((one) => one !== reason));
     return Promise.resolve('running');
@@ -50,7 +50,7 @@ class FakePauses {
 /**
  * The proxy probes the primary at its published address (the route). If the primary accepts no clients, the proxy
  * pauses PgBouncer. This pause is called a hold. The proxy can also close PgBouncer's connections to a lost primary.
- * Each time, the address of that primary is added to `cuts`.
+ * These tests only record such a request: they add the address of the lost primary to `cuts`.
  */
 describe('a proxy that watches for the loss of the primary', () => {
   let pauses: FakePauses;
@@ -154,7 +154,8 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
     await eventually(() => !isHeld());
-    // Connections are closed only after two unanswered probes in a row. The successful probe has reset the count.
+    // Connections are closed only after two unanswered probes in a row. A probe has just succeeded, so the next
+    // unanswered probe counts as the first again.
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
@@ -198,8 +199,8 @@ describe('a proxy that watches for the loss of the primary', () => {
   for (const reason of ['request:1', 'api'] as const) {
     it(`keeps the connections to the old primary in a switchover, but closes them in a later unplanned failover (pause reason: ${reason})`, async () => {
       await restart(60_000, 3_600_000);
-      // The loop below runs two switchovers. Let the probe hang, so that it is still running when the second switchover
-      // begins.
+      // The loop below runs two switchovers: to `next`, and back to `old`. Let the probe of `next` hang, to test a
+      // switchover that begins during a probe.
       if (reason !== 'api') findings.set(next, 'hangs');
       for (const [address, revision] of [
         [next, 2n],
@@ -209,7 +210,7 @@ describe('a proxy that watches for the loss of the primary', () => {
         pauses.status.set({ ...pauses.status.value, reasons: [reason] });
         await new Promise((resolve) => setTimeout(resolve, 10));
         routed(address, revision);
-        // The route changes and the pause ends in the same turn of the event loop.
+        // End the pause at once, before the proxy can react to the new route.
         pauses.status.set({ ...pauses.status.value, reasons: [] });
         pause.set({ kind: 'running' });
         await eventually(() => asked.at(-1) === address);
@@ -391,7 +392,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   });
 
   it('tries again if PgBouncer cannot hold the clients, and logs the error once', async () => {
-    pauses.failure = new PgcmError('unavailable', 'the console is gone');
+    pauses.failure = new PgcmError('unavailable', 'PgBouncer is unreachable');
     findings.set(old, { kind: 'gone', why: 'refused' });
     await eventually(() => pauses.orders.length >= 3);
     assert.equal(log.lines.filter(({ event }) => event === events.holdFailed).length, 1);
@@ -408,7 +409,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       await restart(60_000);
     });
 
-    it('holds no clients, even if the route changes, and logs only the first unanswered probe', async () => {
+    it('logs only the first unanswered probe, and starts no hold even if the route changes', async () => {
       await asksAgain();
       findings.set(old, { kind: 'gone', why: 'refused' });
       watch.probeNow();
@@ -430,7 +431,7 @@ describe('a proxy that watches for the loss of the primary', () => {
       { kind: 'accepts' },
       { kind: 'accepts', trouble: 'password authentication failed' },
     ] as const satisfies readonly ProbeFinding[]) {
-      it(`after the first answer from any address, holds clients if a probe fails (first answer: ${JSON.stringify(answer)})`, async () => {
+      it(`once any server has answered a probe, a failed probe starts a hold (first answer: ${JSON.stringify(answer)})`, async () => {
         findings.set(next, answer);
         routed(next, 2n);
         await eventually(() => log.of(events.probeRecovered).length === 1);

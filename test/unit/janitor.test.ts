@@ -80,7 +80,7 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
     assert.deepEqual(manager.requests, ['new']);
   });
 
-  it('after the lock is released, lets one cleanup round pass before it withdraws an unnamed request', async () => {
+  it('withdraws an unnamed request only at its second check after the lock is released', async () => {
     owner = held(undefined);
     manager.requests.push(UNNAMED);
     await stays(() => manager.requests.length === 1, 100);
@@ -89,7 +89,7 @@ describe('the janitor, which withdraws move requests left behind by dead switcho
     await eventually(() => manager.requests.length === 0);
     assert.ok(
       looks >= before + 1,
-      'after the lock was released, one cleanup round must pass before an unnamed request is withdrawn',
+      'an unnamed request must survive the first check by the janitor after the lock is released',
     );
     // Now a switchover with an id holds the lock. An unnamed request cannot come from this switchover, so the janitor
     // must withdraw the request.

@@ -75,7 +75,7 @@ describe('anyChanged', () => {
 });
 
 describe('WakeUp', () => {
-  it('after now(), the next wait returns at once, unless clear() was called in between', async () => {
+  it('now() makes the next wait return at once, and clear() cancels this wake-up', async () => {
     const { signal } = new AbortController();
     const wakeUp = new WakeUp();
     const waits = [

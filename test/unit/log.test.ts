@@ -46,7 +46,7 @@ describe('the log', () => {
     assert.deepEqual([id, part], ['y', 'b']);
   });
 
-  it('puts the name of the cluster manager into its event names, and leaves other events unchanged', () => {
+  it('names cluster manager events after the manager in use, and leaves other event names unchanged', () => {
     const { lines, log } = capture('json');
     let manager: string | undefined;
     const named = managerLog(log, () => manager).with({ id: 'x' });

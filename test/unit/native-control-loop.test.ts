@@ -175,7 +175,7 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(did.includes('promote 4'));
   });
 
-  it('a standby that needs repair waits for a limited time while a switchover promotes another member', async () => {
+  it('a standby postpones its repair while a switchover promotes another member, but not forever', async () => {
     const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
     requests(move);
     view = { ...standby, stream: 'differs' };

@@ -338,7 +338,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'foreign');
       assert.match(
         await host.advice(),
-        /\/data has the system identifier 8, and the cluster has 7.* mv \/data/,
+        /\/data belongs to another cluster: its system identifier is 8 instead of 7.* mv \/data/,
       );
     });
   });

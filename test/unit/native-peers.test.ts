@@ -29,7 +29,7 @@ describe('asking the other members for the newest record', () => {
       },
     });
 
-  it('waits for a slow member, even if the local pgcm has just started', async () => {
+  it('waits for a slow member that has never been asked before', async () => {
     const asking = peers(() => 300, () => true); // oxfmt-ignore
     assert.deepEqual(await asking.newestSeen(never), newer);
   });

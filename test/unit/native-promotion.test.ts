@@ -17,9 +17,9 @@ const record: Entitlement = {
 };
 
 /**
- * "The record" is the key in etcd that names the primary and the members that may be promoted. Before a promotion, a
- * member claims (reserves) a new timeline number in the record. After the promotion, the member writes to the record
- * again, to confirm that it is the new primary.
+ * "The record" is the key in etcd that names the primary and the members that may be promoted. A member writes to the
+ * record twice when it is promoted. Before the promotion, it claims (reserves) a new timeline number. After the
+ * promotion, it confirms that it is the new primary.
  */
 describe('the promotion of a member', () => {
   let store: FakeEntitlements;
@@ -113,7 +113,9 @@ describe('removing a member from the list of promotable members in the record', 
   });
   const leave = (member: string) => leaveRecord(store, member, () => undefined, never);
 
-  it('the record is written even if the member is not listed, so that any delayed request to add the member fails', async () => {
+  // An earlier request to add the member may still be on its way to etcd. That request succeeds only if the record's
+  // revision is unchanged. Writing the record changes the revision, and so makes the request fail.
+  it('the record is written even if the member is already missing from the list', async () => {
     await leave('pg02');
     await leave('pg02');
     assert.equal(store.written.length, 2);

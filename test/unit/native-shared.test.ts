@@ -43,7 +43,7 @@ describe('what a member knows from etcd', () => {
     shared.see({ kind: 'record', record: { ...record, ...change }, revision });
   };
 
-  it('the member writes the highest record version to its disk, and distrusts older records', async () => {
+  it('the member saves the counter of the newest record to disk, and distrusts a record with a lower counter', async () => {
     see({ counter: 6 });
     await shared.remembered;
     assert.deepEqual(stored, { system: '7', timeline: 3, counter: 6 });
@@ -70,7 +70,7 @@ describe('what a member knows from etcd', () => {
     assert.equal(shared.trusted?.counter, 6);
   });
 
-  it('a claim blocks other promotions for 2 s; each failed claim doubles this time, up to 30 s', () => {
+  it('a claim blocks other promotions for 2 s; after a failed promotion, the next claim lasts twice as long (30 s at most)', () => {
     let highest = 3;
     const claim = (): void => {
       highest += 1;

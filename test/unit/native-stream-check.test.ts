@@ -21,7 +21,8 @@ it('a repaired standby is not repaired again just because it is slow to start st
   const look = (): string => check.look(standby, record, 'works', new AbortController().signal);
   await eventually(() => look() === 'differs');
 
-  // Simulate the repair. During a real repair, PostgreSQL is down, so pgcm calls forget().
+  // Simulate the repair. A real repair stops PostgreSQL, and pgcm calls forget() whenever PostgreSQL is down. After
+  // forget(), the standby gets a new grace period to start streaming.
   check.forget();
   comparison = { kind: 'fits' };
   await stays(() => look() === 'fits', 1_500);

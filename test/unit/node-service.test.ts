@@ -213,8 +213,9 @@ describe('supervise as the server of the failover API', () => {
     assert.equal((await unhealthy()).length, 3);
   });
 
-  // pgsql-cluster-manager, pgcm's predecessor, is a special case because it never sends a switchover id.
-  it('accepts a pause or move request that has no switchover id only while pgsql-cluster-manager holds the lock', async () => {
+  // A request normally carries the id of its switchover, which must match the id in the failover lock. But pgcm's
+  // predecessor, pgsql-cluster-manager, never sends an id.
+  it('requires a switchover id in pause and move requests, except while pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
       () => node.pause(order, undefined, never),
       () => node.migrate(undefined, undefined, never),
@@ -261,7 +262,7 @@ describe('supervise as the server of the failover API', () => {
     manager.local = 'pg03';
     await node.migrate(undefined, mandate, never);
     assert.deepEqual(prepared, [mandate], 'a node that is not the primary must not remember the switchover');
-    assert.equal(demotions, 1, 'only the primary should expect a demotion');
+    assert.equal(demotions, 1, 'onDemotion must be called only on the node of the primary');
   });
 
   it('if the last check of the lock is more than 1 s old, checks the lock again before moving the primary', async () => {
@@ -378,7 +379,7 @@ describe('supervise as the server of the failover API', () => {
     assert.match(less.problems.join(), /crm_mon: killed/);
   });
 
-  it('all inspect() calls that arrive during an inspection share the result of the next inspection', async () => {
+  it('while an inspection is running, new inspect() calls wait, and then share a single new inspection', async () => {
     const { inspect } = postgres;
     let [asked, atOnce, most] = [0, 0, 0];
     postgres.inspect = async () => {
@@ -410,7 +411,7 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(problems.length, 1);
   });
 
-  it('probe: when a standby is probed, it expects to be promoted soon', async () => {
+  it('probe: on a standby, supervise takes a probe as a hint that a promotion will follow soon', async () => {
     await node.probe(0, never);
     assert.equal(expected, 0);
     postgres.found = { ...postgres.found, inRecovery: true };

@@ -20,7 +20,7 @@ const operators = readFileSync(packageFile('test', 'fixtures', 'cib', 'operator-
 /** Simulates how cibadmin reads and changes the constraints in Pacemaker's configuration (CIB). */
 class FakeCib implements MoveTools {
   readonly elements = new Map<string, string>();
-  /** A deleted constraint stays visible for this number of reads. */
+  /** The number of reads that still show a constraint after it was deleted. */
   lateLooks = 0;
   readonly deleted: string[] = [];
 
@@ -101,7 +101,7 @@ describe('the code that asks Pacemaker to move the primary', () => {
     assert.deepEqual(
       await moves.cancel(undefined, never),
       [second],
-      'cancel(undefined) must also remove an expired constraint',
+      'cancel(undefined) must remove the constraints of all switchovers, even expired constraints',
     );
     assert.deepEqual([...cib.elements.keys()], ofOperators);
   });
@@ -183,7 +183,7 @@ describe('the parser for Pacemaker constraints', () => {
     ]);
   });
 
-  it('reads resource sets and patterns, and ignores the end date in a rule with boolean-op="or"', () => {
+  it('reads resource sets and patterns; if a rule has boolean-op="or", ignores the end date of that rule', () => {
     const [set, pattern, either] = parseConstraints(
       `<constraints>
         <rsc_location id="a" score="-INFINITY" node="pg01"><resource_set id="s"><resource_ref id="x"/><resource_ref id="y"/></resource_set><resource_set id="t"/></rsc_location>

@@ -78,7 +78,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
-  it('if pgcm exits during an action, it sends no answer, because Pacemaker would treat an error answer as a resource failure', async () => {
+  it('if pgcm exits during an action, it sends no answer: an error would make Pacemaker think that PostgreSQL has failed', async () => {
     stopping = new Promise(() => undefined);
     const answers = Promise.all([ask('stop'), ask('monitor')]);
     await eventually(() => stops > 0);

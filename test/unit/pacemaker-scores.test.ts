@@ -33,7 +33,8 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score(primary, { member: 'pg01' }), 1_003);
     assert.equal(score(primary), '-INFINITY');
     assert.equal(score({ ...primary, timeline: 4 }, { member: 'pg01' }), '-INFINITY');
-    // Exception: if the record is missing, no standby can be promoted, so the running primary must keep its score.
+    // If the record is missing, no standby can be promoted. Demoting the primary would then leave the cluster without
+    // one, so the primary keeps its score.
     // `undefined` means "do not change the score".
     assert.equal(score(primary, { record: undefined }), undefined);
   });
@@ -87,7 +88,7 @@ describe('the initial record, which a new cluster writes to etcd', () => {
     assert.match(why ?? '', /different clusters: pg01 7, pg02 8/);
   });
 
-  it('is not written if cluster-members omits a member, because that member might have newer commits', async () => {
+  it('is not written if the option cluster-members omits a member, because that member might have newer commits', async () => {
     const { why, entitled } = await create({ pg02: {}, pg03: {} }, 'pg02', 3);
     assert.deepEqual(entitled, []);
     assert.match(why ?? '', /cluster-members on pg02 lists 2 members.* clone-max of the resource is 3/);

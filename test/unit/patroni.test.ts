@@ -176,7 +176,8 @@ describe('Patroni', () => {
       });
     }
 
-    // pgcm always uses Patroni's scheduled switchover, and Patroni refuses a start time that is already in the past.
+    // pgcm always sends a start time with its switchover request. On a slow network, that time may have passed when
+    // the request arrives. Patroni refuses such a request.
     it('on a slow network, chooses a later start time, so that Patroni accepts the request', async () => {
       fake.delay = 150;
       await manager.switchover('pg02', id, never);
@@ -215,7 +216,7 @@ describe('Patroni', () => {
     });
 
     describe('while Patroni runs its checkpoint and the old primary still accepts writes', () => {
-      /** Call this to let Patroni finish its checkpoint. `end` is undefined until Patroni begins the switchover. */
+      /** Calling `end` lets Patroni finish its checkpoint. `end` is undefined until Patroni begins the switchover. */
       let end: (() => void) | undefined;
       let other: Patroni;
       beforeEach(async () => {
@@ -276,7 +277,7 @@ describe('Patroni', () => {
     });
   });
 
-  it('refuses to use localhost as a member address, and to send the password over http if all patroni-urls use https', async () => {
+  it('rejects localhost as a member address; never sends the password over http if all patroni-urls use https', async () => {
     fake.member('pg02').host = 'localhost';
     const view = await manager.look(never);
     assert.throws(() => addressOf(view, 'pg02'), /localhost has only the address .*write an IP address/);

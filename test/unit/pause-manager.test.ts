@@ -19,7 +19,7 @@ function leading(host: string): readonly BouncerDatabase[] {
   return [{ name: 'app', host, port: 5432, paused: false }];
 }
 
-test('does not mistake a database on a unix socket for the primary when the address of the primary is unknown', () => {
+test('if the address of the primary is unknown, a database on a unix socket does not count as the primary', () => {
   const local = { name: 'local', host: undefined, port: 5432, paused: false };
   assert.deepEqual([...leadingTo(undefined, [local])], []);
 });
@@ -111,7 +111,7 @@ describe('the pause manager', () => {
     bouncers[0].stop();
     live();
     await eventually(() => log.of(events.pgbouncerError).length > 0);
-    // thaw() makes the fake PgBouncer reachable again, and keeps it paused. start() would end the pause.
+    // Make the fake PgBouncer reachable again. Use thaw(), because start() simulates a restart, which ends a pause.
     bouncers[0].thaw();
     await eventually(() => paused().every((p) => !p));
   });
@@ -179,7 +179,7 @@ describe('the pause manager', () => {
     await eventually(async () => (await loginRetry()) === '15');
   });
 
-  it('restores server_login_retry after a resume, even if nothing was paused', async () => {
+  it('a resume without a pause does not leave server_login_retry shortened for ever', async () => {
     await pauses.resume(undefined, 1_000, never);
     await eventually(async () => (await loginRetry()) === '15');
   });
@@ -209,7 +209,7 @@ describe('the pause manager', () => {
 
   it('aborts the other PAUSE commands when one PAUSE fails', async () => {
     bouncers[0].stop();
-    // The second PgBouncer answers only after the first PgBouncer has failed.
+    // Freeze the second PgBouncer, so that its PAUSE is still pending when the first PAUSE fails.
     bouncers[1].freeze();
     const failed = assert.rejects(pause(1_000, 'never'), (error) => hasCode(error, 'unavailable'));
     setTimeout(() => bouncers[1].thaw(), 50);
@@ -262,7 +262,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('keeps the pause if only a hard-coded database entry points to the new primary', async () => {
+  it('keeps the pause if the only database entry that points to the new primary is hard-coded', async () => {
     const fixed = { name: 'pg02_direct', host: target, port: 5432, paused: false };
     for (const bouncer of bouncers) {
       bouncer.file = () => [fixed, ...leading(old)];
@@ -359,9 +359,9 @@ describe('the pause manager', () => {
     });
   }
 
-  it('warns once if another program has paused PgBouncer, and restores its own pause after that program sends RESUME', async () => {
+  it('warns once if another program has paused PgBouncer; if that program sends RESUME, pgcm pauses PgBouncer again', async () => {
     scope = ['app'];
-    // pgcm's predecessor, pgsql-cluster-manager, pauses all databases like this.
+    // Simulate another program that pauses all databases, as pgsql-cluster-manager (pgcm's predecessor) does.
     await bouncers[0].pause('all', never);
     await hold('request:a');
     const told = (): unknown[] =>
@@ -429,13 +429,13 @@ describe('the pause manager', () => {
         assert.deepEqual(
           [told(), bouncers[0].count('RESUME')],
           [1, 1],
-          'expected one logged error for the stopped PgBouncer, and one RESUME (at startup) for the running PgBouncer',
+          'the stopped PgBouncer must cause one logged error, and the running PgBouncer must get no RESUME after startup',
         );
         bouncers[1].openTransactions = 1;
         bouncers[1].start();
         await eventually(() => bouncers[1].paused);
-        // An open transaction blocks PAUSE on the second PgBouncer. The pause manager must keep polling SHOW POOLS
-        // anyway.
+        // An open transaction blocks PAUSE on the second PgBouncer. This must not stop the pause manager's regular
+        // checks (SHOW POOLS) of the first PgBouncer.
         const looks = bouncers[0].count('SHOW POOLS');
         await eventually(() => bouncers[0].count('SHOW POOLS') > looks + 1);
         assert.equal(await release(), 'running');
@@ -514,7 +514,7 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
-  it('at startup, does not resume a PgBouncer that another program has paused', async () => {
+  it('at startup, leaves PgBouncer paused if mayLift() says that the pause may belong to another program', async () => {
     life.abort();
     await running;
     bouncers[0].paused = true;

@@ -77,7 +77,7 @@ describe('the PostgreSQL monitor', () => {
       onChange: () => (changes += 1),
       onLost: () => (losses += 1),
     });
-    // This call makes the checks more frequent, so the test is faster.
+    // The monitor checks PostgreSQL more often while it expects a promotion. This speeds up the tests.
     watch.expectPromotion();
     stop = new AbortController();
     running = watch.run(stop.signal);
@@ -235,8 +235,10 @@ describe('the PostgreSQL monitor', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // Each timer may fire 1 ms early. So a check may be 1 ms too short, which shortens the sleep after it by 2 ms.
-    // The sleep's own timer may take off another 1 ms. In total, allow 4 ms.
+    // Each timer may fire 1 ms early, so allow a tolerance of 4 ms:
+    // - 1 ms for the timer of the check.
+    // - 2 ms because the sleep is twice as long as that shortened check.
+    // - 1 ms for the timer of the sleep.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,

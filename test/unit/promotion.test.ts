@@ -16,7 +16,7 @@ function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
 }
 
 describe('the wait for the new primary', () => {
-  it('skips the final probe of the target if an earlier probe has just succeeded', async () => {
+  it('does not probe the target again if a probe succeeded just before the address was published', async () => {
     const cluster = new FakeCluster();
     publishedLate(cluster, () => cluster.faults.set('probe pg02', hang));
     const { status, message } = await run(cluster);
@@ -54,7 +54,7 @@ describe('the wait for the new primary', () => {
     assert.deepEqual(resumedEarly, [false, false, false]);
   });
 
-  it('sends a final probe to the target if the last successful probe is too old', async () => {
+  it('probes the target again if the last successful probe is too old', async () => {
     const cluster = new FakeCluster();
     const asked = (): number => cluster.deeds.filter((deed) => deed === 'probe pg02').length;
     let before = 0;

@@ -48,7 +48,7 @@ describe('the health checks of a proxy', () => {
 
   const says = (check: () => HealthAnswer, ok: boolean, text: RegExp): Promise<void> =>
     eventually(() => check().ok === ok && text.test(check().text), {
-      what: `the health check ${ok ? 'succeeds' : 'fails'} with a text that matches /${text.source}/`,
+      what: `the health check ${ok ? 'succeeds' : 'fails'} and its response matches /${text.source}/`,
     });
   const primary = (): HealthAnswer => answers.primary();
 

@@ -6,8 +6,10 @@ import { Latest } from '../../src/util/latest.js';
 import { Tally } from '../../src/util/tally.js';
 
 /**
- * During a hold, the proxy makes its clients wait because it cannot find a primary. A hold ends with a new primary
- * (`route`), with the return of the old primary (`recovered`), or when `--hold-timeout` expires (`over`).
+ * During a hold, the proxy makes its clients wait because it cannot find a primary. A hold has one of three outcomes:
+ * - `route`: there is a new primary.
+ * - `recovered`: the old primary is back.
+ * - `over`: `--hold-timeout` has expired.
  */
 describe('the metrics of a hold', () => {
   const state = new Latest<HoldState>({ kind: 'none' });

@@ -137,8 +137,9 @@ describe('the proxy', () => {
     start();
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
-    // The list of standbys changes, and the RELOAD hangs. The proxy checks only the primary's address in SHOW
-    // DATABASES, so it cannot detect that this RELOAD was missed. It must therefore always send RELOAD when it starts.
+    // The list of standbys changes, and the RELOAD hangs. Then the proxy restarts. The restarted proxy cannot detect
+    // the missed RELOAD, because it checks only the primary's address in SHOW DATABASES. So the proxy must send RELOAD
+    // at every start.
     views.topology = topologyOf('pg01');
     await eventually(() => config.writes.length === 2);
     stop.abort();
@@ -249,8 +250,8 @@ describe('the proxy', () => {
     assert.equal(log.of(events.routeError).length, 1);
     config.failure = undefined;
     routes.put(SECOND);
-    // Wait for only one iteration of the event loop. No retry is due so soon, so only the new route can have triggered
-    // the write.
+    // Wait for only one iteration of the event loop. That is too short for a retry, so only the new route can have
+    // triggered the write.
     await new Promise(setImmediate);
     assert.deepEqual(config.writes, [SECOND]);
     await applied(SECOND);
@@ -318,8 +319,8 @@ describe('the proxy', () => {
     start();
     await applied(first);
     routes.tell({ kind: 'route', route: { address: parseAddress(second), revision: 1n }, restored: true });
-    // This route could be a stale one from the etcd backup. So the proxy waits until the latest topology names the same
-    // primary.
+    // This route could be a stale one from the etcd backup. So the proxy waits until the primary in the latest
+    // topology has the address from this route.
     await stays(() => proxy.published?.address === first, 30);
     newest.set(next);
     await applied(second);

@@ -12,7 +12,8 @@ import { eventually, stays } from '../support/eventually.js';
 
 /**
  * What the words in these tests mean:
- * - The route: the address of the primary in etcd.
+ * - The route: the primary's address, as stored in etcd.
+ * - The publisher: the part of `pgcm supervise` that writes the route.
  * - To publish a promotion: to set the route to the address of the promoted node.
  * - A view: one answer of the cluster manager (Pacemaker, Patroni or pgcm itself), with the state of all members.
  * - The entitlement record: a key in etcd. A promotion is "confirmed" when this record names the new primary. The
@@ -104,7 +105,7 @@ describe('the publisher of the route', () => {
     assert.deepEqual(routes.published, ['10.77.0.11', '10.77.0.11']);
   });
 
-  it('keeps the route and logs once if there is no quorum, a second primary, or a cluster manager timeout', async () => {
+  it('keeps the route, and logs each problem once: lost quorum, two primaries, a cluster manager timeout', async () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     manager.topology = { ...healthyTopology(), quorum: false };
@@ -227,7 +228,7 @@ describe('the publisher of the route', () => {
     await eventually(() => published() === '10.77.0.12');
   });
 
-  it('does not accept a view from before a promotion as proof of that promotion', async () => {
+  it('keeps tracking a promotion if the view that shows the new primary is older than the promotion', async () => {
     record.exists = true;
     manager.topology = { ...healthyTopology(), primary: { kind: 'one', name: 'pg02' } };
     pollInterval = 600_000;
@@ -239,7 +240,7 @@ describe('the publisher of the route', () => {
     assert.notEqual(
       role.promotedSince,
       undefined,
-      'the publisher must still wait until the cluster manager shows the promotion',
+      'the publisher must keep promotedSince until a newer view shows the promotion',
     );
   });
 
@@ -259,7 +260,7 @@ describe('the publisher of the route', () => {
     await stays(() => manager.looks === looks, 200);
     assert.ok(
       publisher.expectPromotion(),
-      'without an entitlement record, PostgreSQL must be polled to notice the promotion',
+      'without an entitlement record, expectPromotion() must tell its caller to poll PostgreSQL',
     );
     await eventually(() => manager.looks > looks + 2, { limit: 2_000 });
   });
@@ -271,8 +272,8 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks >= 1);
     const { looks } = manager;
     assert.ok(!publisher.expectPromotion());
-    // The publisher requests one extra view when it first reads the route, hence the + 1. Fast polling would exceed
-    // this limit, because it requests four views per second.
+    // The publisher requests one extra view when it first reads the route, hence the + 1. Fast polling requests
+    // four views per second, so it would fail this check.
     await stays(() => manager.looks <= looks + 1, 800);
   });
 
@@ -300,7 +301,7 @@ describe('the publisher of the route', () => {
     start('pg01');
     await eventually(() => published() === '10.77.0.11');
     // The primary has moved from pg01 to pg02, but the cluster manager does not show the move yet. The publisher runs
-    // on pg01. It has not noticed the move, and still remembers the earlier promotion of pg01.
+    // on pg01, and still remembers that pg01 was promoted. So it could mistake pg01 for the new primary.
     const members = [member('pg01'), member('pg02'), member('pg03')];
     manager.topology = { quorum: true, primary: { kind: 'none', why: 'nobody' }, members };
     routes.put('10.77.0.12');

@@ -74,7 +74,7 @@ describe('the registration of a proxy', () => {
     told = [];
   }
 
-  it('publishes a new route and a pause immediately', async () => {
+  it('publishes immediately when the route changes, and when a pause begins', async () => {
     routed(5n);
     await eventually(() => told.length === 1);
     assert.equal(told[0]?.route?.revision, 5n);

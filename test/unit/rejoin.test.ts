@@ -116,7 +116,7 @@ describe('an old primary', () => {
           { timeline: 2, position: 0x4000060n },
         ],
       },
-      /began at another position/,
+      /began at different WAL positions/,
       'copy',
     ],
     ['its history file is missing', { control, primary, ownHistory: undefined }, /is missing/, 'copy'],
@@ -235,7 +235,7 @@ describe('the rejoin of an old primary as a standby', () => {
     try {
       dataDirectory = join(folder, "main it's");
       await mkdir(dataDirectory);
-      // Simulate an old data directory that an earlier repair has left behind.
+      // Simulate a directory that an earlier repair has left behind. The new repair must not move the data into it.
       await mkdir(`${dataDirectory}.diverged`);
       evidence = () => Promise.resolve(proven({ timeline: 9 }));
       const outcome = await rejoin.run(order, pass, never);

@@ -59,7 +59,7 @@ describe('a standby', () => {
     assert.equal(
       see({ lag: undefined, syncState: 'sync' }, { state: 'lost' }),
       true,
-      'a synchronous standby must count as healthy, even if it is first seen while the primary is lost',
+      'a synchronous standby must count as healthy, even if the primary is lost and no earlier status is known',
     );
     health = new Map();
     assert.equal(see({ lag: undefined, syncState: 'unknown' }, { state: 'lost' }), false);

@@ -113,7 +113,8 @@ describe('the replication manager', () => {
     const role: { timeline: number | undefined } = { timeline: undefined };
     store.put({ ...confirmed, primary: 'pg02', entitled: new Map([['pg02', 0x1000n]]) });
     const manager = manage({ role, onConfirmed: () => (told += 1) });
-    // Wait until the manager has read a record. Only then does the manager look up the name of this node.
+    // To recognise this node in a record, the manager needs the node's name. It looks up the name only after it has
+    // read the first record, so wait for that read.
     await eventually(() => manager.exists);
     await stays(() => told === 0 && !manager.confirms('7'), 50);
     const ours = { ...confirmed, counter: 2, timeline: 2, highest: 3 };
@@ -186,8 +187,8 @@ describe('the replication manager', () => {
     assert.deepEqual(did, ['look anew', 'record pg01', 'names ']);
   });
 
-  // The manager's session survives the postmaster, and shows no standbys. But the manager cannot open a new session to
-  // confirm the loss.
+  // After the postmaster is killed, the manager's database session stays open, but shows no standbys. The manager must
+  // confirm this loss in a new session, and cannot open one.
   it('does not remove a standby after the postmaster of the primary was killed', async () => {
     store.put(confirmed);
     primary.comes('pg02');
@@ -303,7 +304,8 @@ describe('the replication manager', () => {
     );
   });
 
-  // An unanswered write could still take effect later. A second write changes the record, so etcd rejects the first.
+  // An unanswered write could still reach etcd later. But every write is a compare-and-swap: once a second write has
+  // changed the record, etcd rejects the late one.
   it('writes the record again if etcd did not answer the first write', async () => {
     store.put(confirmed);
     store.fates.push('doubt-late');
@@ -402,7 +404,8 @@ describe('the replication manager', () => {
     assert.equal(primary.names, listOf(['pg02']));
   });
 
-  // A second `pgcm supervise` process takes the manager's advisory lock by terminating the manager's database session.
+  // Only the database session that holds an advisory lock may change the list. A second `pgcm supervise` process
+  // terminates the manager's session in order to get this lock.
   it('cannot change the list after another process has terminated its session', async () => {
     store.put(confirmed);
     primary.comes('pg02');

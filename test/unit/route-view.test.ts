@@ -83,7 +83,7 @@ describe('the variables that the proxy passes to configuration templates', () =>
     assert.deepEqual([names(view.members), view.refused], ['pg01', []]);
   });
 
-  it('exclude a lagging standby from the replicas until its lag drops to half of maxLag', () => {
+  it('drop a standby from the replicas if its lag exceeds maxLag, and list it again at half of maxLag', () => {
     const topology = new Latest<PublishedTopology | undefined>(changed({ lag: 64 }));
     const views = new RouteViews(topology, { maxLag: 32, fallback: 'none' }, new FakeLog());
     const host = parseAddress('10.77.0.11');

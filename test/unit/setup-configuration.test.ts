@@ -58,7 +58,7 @@ describe('the files that pgcm init and pgcm join write', () => {
     assert.equal(withEndpoints(after, endpoints.slice(0, 1)), own);
   });
 
-  it('etcd on a joining host creates no new cluster, and accepts only database hosts as peers', () => {
+  it('on a new host, etcd joins the existing cluster, and accepts only database hosts as peers', () => {
     const settings = etcdSettings({ host, members: ['pg01=https://10.0.0.1:2380'], state: 'existing' });
     assert.match(settings, /^ETCD_INITIAL_CLUSTER_STATE=existing$/m);
     assert.match(settings, /^ETCD_PEER_CERT_ALLOWED_CN=pgcm-database$/m);

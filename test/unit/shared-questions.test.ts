@@ -6,8 +6,8 @@ import { SharedQuestions } from '../../src/util/shared-questions.js';
 const never = new AbortController().signal;
 
 /**
- * SharedQuestions coalesces identical requests. While a request is in flight, new callers wait. When that request
- * ends, one more request is sent, and all waiting callers get its answer.
+ * SharedQuestions coalesces identical requests ("questions"). While a request is in flight, new callers wait. When that
+ * request ends, one more request is sent, and all waiting callers get its answer.
  */
 test('a caller gets an answer even if an earlier caller has given up', async () => {
   const questions = new SharedQuestions();

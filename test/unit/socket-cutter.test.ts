@@ -51,14 +51,15 @@ describe('the code that closes the connections to a lost primary', () => {
     assert.match(await argv(), / dst \[2001:db8::1\]:5432$/);
   });
 
-  // Empty output from `ss` is ambiguous: either there were no connections, or `ss` lacked permission to close them.
+  // `ss` prints nothing if there were no connections, and also if it lacked permission to close them. pgcm cannot tell
+  // these cases apart, so it logs neither a success nor a failure.
   it('logs nothing if ss has closed no connection', async () => {
     await install(':');
     await cutter.cut(address, never);
     assert.deepEqual(told(), []);
   });
 
-  it('if ss fails, warns once that running statements may hang', async () => {
+  it('if ss fails, logs a single warning: statements may hang', async () => {
     await install("echo 'RTNETLINK answers: Operation not permitted' >&2; exit 255");
     await cutter.cut(address, never);
     await cutter.cut(address, never);

@@ -72,7 +72,10 @@ describe('the standbys', () => {
       assert.deepEqual(standbys.candidates(look(one, sender('pg03')), 0), ['pg03']);
     }
     assert.equal(refused.length, 1);
-    assert.match(refused[0] ?? '', /^pg02: it has WAL that this primary never had, from an older timeline/);
+    assert.match(
+      refused[0] ?? '',
+      /^pg02: it got further on an older timeline, so it has WAL that this primary never had/,
+    );
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], look(diverged, sender('pg03')), 0)], ['pg03']);
   });
 

@@ -262,7 +262,7 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
     assert.deepEqual(new Set(json.members.map(({ online }) => online)), new Set([undefined]));
   });
 
-  it('roles are shown as unknown if the cluster state in etcd is older than the last failover', async () => {
+  it('roles are shown as unknown if the list of members in etcd still names the old primary', async () => {
     const route = { address: '10.77.0.12', revision: routes.put('10.77.0.12'), appliedAt: '' };
     for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
     const status = await look();
@@ -309,12 +309,12 @@ describe('the section "Wrong" of the status', () => {
           manager: { topology: healthyTopology(), obstacles: [], moves: ['run-0'] },
         });
       },
-      /the request of switchover run-0 to move the primary.*pgcm cleanup/,
+      /a request to move the primary, left by switchover run-0\b.*pgcm cleanup/,
     ],
     [
       'a leftover pause request',
       () => requests.put(request),
-      /the request of switchover run-1 to pause all clients.*pgcm cleanup/,
+      /a request to pause all clients, left by switchover run-1\b.*pgcm cleanup/,
     ],
     [
       'a proxy that is still paused for a switchover that has ended',
@@ -449,7 +449,7 @@ describe('the section "Not known" of the status', () => {
     assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
   });
 
-  it('does not list nodes if SIGINT interrupts the wait for them: the whole command fails instead', async () => {
+  it('is not printed if SIGINT arrives before the nodes answer: the whole command fails instead', async () => {
     for (const name of names) nodes[name] = 'hangs';
     await assert.rejects(look(AbortSignal.abort(new PgcmError('aborted', 'SIGINT'))), /SIGINT/);
   });

@@ -19,7 +19,7 @@ const absent = (): Promise<never> => Promise.reject(new PgcmError('unavailable',
 /** A PostgreSQL that does not run: every call fails. */
 const nowhere = new Proxy({}, { get: () => absent }) as Postgres & ReplicationControl;
 
-describe('pgcm supervise on a host without PostgreSQL, with a cluster manager that needs no polling', () => {
+describe('pgcm supervise on a host without PostgreSQL, with a cluster manager that reports changes by itself', () => {
   let stop: AbortController;
   let running: Promise<unknown>;
   let manager: FakeManager;

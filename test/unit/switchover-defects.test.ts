@@ -87,7 +87,7 @@ describe('pgcm does not repeat the defects of its predecessor, pgsql-cluster-man
     assert.deepEqual([told?.['step'], more], ['migrate', []]);
     assert.match(
       told?.msg ?? '',
-      /half-way; without the failover lock, the nodes refuse the remaining requests; .*pgcm cleanup/,
+      /half-way; but the failover lock is lost, so the nodes will refuse further requests from this switchover; .*pgcm cleanup/,
     );
     assert.doesNotMatch(told?.msg ?? '', /Ctrl-C/);
   });

@@ -114,7 +114,7 @@ describe('a switchover in a cluster with proxies', () => {
     assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
   });
 
-  it('pauses nodes without a proxy a second time, because a restart of `pgcm supervise` ends the first pause', async () => {
+  it('if a node has no proxy, asks its `pgcm supervise` twice to pause, in case a restart has ended the first pause', async () => {
     const cluster = new FakeCluster();
     const orders: (readonly [string, number | 'never'])[] = [];
     cluster.onPause = (name, { expiry }) => {

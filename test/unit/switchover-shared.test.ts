@@ -18,7 +18,7 @@ describe('a switchover in which any supervise process can act for the whole clus
   const failover = (speakers: readonly string[], options = {}): Promise<SwitchoverReport> =>
     run(cluster, { ...cluster.context(options), apis: cluster.speakers(...speakers) });
   const asked = (): readonly string[] => cluster.deeds.filter((deed) => deed.startsWith('migrate'));
-  /** The server addresses that clients were sent to after the pause. */
+  /** The addresses of the servers on which clients continued after the pause. */
   const resumed = (): readonly (string | undefined)[] => [
     ...new Set(cluster.deeds.filter((deed) => deed.startsWith('resume')).map((deed) => deed.split(' ')[2])),
   ];

@@ -42,21 +42,24 @@ describe('a switchover with problems', () => {
     assert.match(text, /\nTo move the primary anyway, use --force\.\n$/);
   });
 
-  it('does not need --force for the first switchover of a cluster, and says how long clients may have to wait', async () => {
+  it('runs without --force even if there is no history to estimate the pause from, and prints the time limit of the pause', async () => {
     const cluster = new FakeCluster();
     cluster.earlier = [];
     const first = await run(cluster);
     assert.equal(first.status, 0, first.message);
     assert.match(
       describeReport(first),
-      /\n {2}notice: the history does not show yet how long clients wait.* the wait is limited to 5s /,
+      /\n {2}notice: the history of switchovers does not show yet how long clients will wait.* the wait is limited to 5s /,
     );
-    assert.match(String(cluster.log.of(events.checkFinding)[0]?.msg), /history does not show yet/);
+    assert.match(
+      String(cluster.log.of(events.checkFinding)[0]?.msg),
+      /history of switchovers does not show yet/,
+    );
 
     cluster.onMove = () => cluster.promote('pg01');
     const second = await run(cluster);
     assert.equal(second.status, 0, second.message);
-    assert.doesNotMatch(describeReport(second), /history does not show yet/);
+    assert.doesNotMatch(describeReport(second), /history of switchovers does not show yet/);
   });
 
   it('says in the log and in the report what --force has overridden', async () => {

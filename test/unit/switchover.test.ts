@@ -180,8 +180,8 @@ describe('a switchover', () => {
     const outcome = await run(cluster, cluster.context({ promoteTimeout: 50 }));
     assert.equal(outcome.status, 5);
     assert.deepEqual(leftovers(cluster), nothing);
-    // The route in etcd might already point to the target (pg02), so the proxies cannot rely on it. The request to
-    // resume the clients must therefore name the old primary (pg01).
+    // After a failed move, the route in etcd may be wrong: it could already point to the target (pg02). So the request
+    // to resume the clients must explicitly name the old primary (pg01).
     assert.ok(
       cluster.deeds.includes('resume pg01 10.77.0.11'),
       `clients must continue on pg01: ${cluster.deeds.join(', ')}`,

@@ -119,7 +119,7 @@ describe('an output (a configuration file that pgcm generates from a template)',
     assert.equal(lines('reload').length, 3);
   });
 
-  it('writes the old address again if the reload for a new primary fails and the primary then moves back', async () => {
+  it('after a failed reload, restores the old address in the file when the primary moves back', async () => {
     const reload = [program('reload', 'test -e "$(dirname "$0")/up"')];
     writeFileSync(join(folder, 'up'), '');
     const output = open({ reload });
@@ -151,7 +151,7 @@ describe('an output (a configuration file that pgcm generates from a template)',
     assert.equal(read(), 'to 10.0.0.1\n');
   });
 
-  it('if the template is invalid, uses its last valid version, or fails if it was never valid', async () => {
+  it('uses the last valid template if the current one is invalid; fails if there is no valid one', async () => {
     template('{{Hots}}');
     const output = open();
     await assert.rejects(output.apply(FIRST, never), /template:1:3: there is no name "Hots"/);

@@ -138,7 +138,7 @@ test('an interrupted file fails, but the tests that have passed still count', as
   assert.deepEqual(complaints, ['interrupted']);
 });
 
-test('a file fails if it leaves processes running, and these processes are killed', async () => {
+test('if a file leaves processes running, the runner kills them, and the file fails', async () => {
   const result = await run(`
     import { spawn } from 'node:child_process';
     test('a', () => { spawn('sleep', ['600'], { stdio: 'ignore' }).unref(); });`);

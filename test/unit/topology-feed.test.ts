@@ -28,7 +28,7 @@ describe('the topology that a proxy uses', () => {
     await running;
   });
 
-  it('goes back to an older timeline in `feed.latest` after an etcd restore, but not in `feed.newest`', async () => {
+  it('after an etcd restore, `feed.latest` goes back to an older timeline, but `feed.newest` does not', async () => {
     const topologies = new FakeTopologies(new FakeRoutes());
     const feed = new TopologyFeed(topologies, new FakeLog());
     const stop = new AbortController();

@@ -115,7 +115,6 @@ describe('the publisher of the topology', () => {
     await eventually(() => topologies.current?.members[2]?.up === false);
   });
 
-  // The new topology must show the old primary as stopped.
   it('after a promotion, writes topology and route in one etcd transaction', async () => {
     topologies.put(topologyOf('pg01'));
     const expected = routes.put('10.77.0.11');

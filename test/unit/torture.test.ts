@@ -48,7 +48,8 @@ for (const cluster of clusters) {
         return kindsWith(cluster).filter((kind) => !kinds.has(kind));
       };
       assert.deepEqual(missingIn(8), [], `with seed ${seed}, eight storms do not cover every kind of fault`);
-      // This check ignores the openers: there are more than three kinds, and each storm has only one opener.
+      // Three storms contain only three openers, but there are more than three kinds of openers. So this check
+      // ignores the openers.
       assert.deepEqual(
         missingIn(3).filter((kind) => !openers.includes(kind)),
         [],
@@ -81,6 +82,7 @@ test('some kinds of faults are specific to one cluster manager', () => {
   );
 });
 
+// A storm skips a fault if there is no suitable host or process to break.
 test('a skipped fault is retried in the next storm, unless that fault needs a healthy cluster', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const schedule = new FaultSchedule(seed, 'pacemaker');

@@ -42,7 +42,7 @@ for (const name of ['proxy', 'supervise'] as const) {
 }
 
 describe('systemd/patroni.conf', () => {
-  it('clears settings that pgcm-supervise.service has made, and does nothing else', () => {
+  it('contains only empty assignments, and each one resets a setting of pgcm-supervise.service', () => {
     const settings = (...path: string[]): readonly string[] =>
       readFileSync(packageFile('systemd', ...path), 'utf8').match(/^\w+=.*$/gm) ?? [];
     const keys = settings('pgcm-supervise.service').map((line) => line.slice(0, line.indexOf('=')));
@@ -59,7 +59,8 @@ it('with the systemd drop-ins for Pacemaker, pgcm supervise runs with the groups
   const guide = readFileSync(packageFile('docs', 'install-agent.md'), 'utf8');
   const dropIns = [...guide.matchAll(/systemd\/([a-z]+\.conf)/g)].map(([, name = '']) => name);
   assert.equal(dropIns.length, 2);
-  // systemd reads drop-ins in the order of their names. An empty value removes all earlier values.
+  // Combine the files as systemd does: it reads drop-ins in the order of their names, and an empty
+  // `SupplementaryGroups=` removes all groups that were set before.
   const groups = ['pgcm-supervise.service', ...dropIns.sort()]
     .flatMap(
       (name) => readFileSync(packageFile('systemd', name), 'utf8').match(/^SupplementaryGroups=.*$/gm) ?? [],

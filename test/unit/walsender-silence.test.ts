@@ -64,7 +64,8 @@ describe('a silent walsender', () => {
     );
   });
 
-  // The primary is idle for 5 s, so the standby has no reason to reply. Then the primary writes new WAL.
+  // Here wal_receiver_status_interval is 0, so the standby sends no periodic replies. The primary is idle for 5 s, and
+  // then writes new WAL.
   it('is reported after an idle period only if its standby does not acknowledge new WAL within 1.5 s', () => {
     const after = (ms: number): ReplicationSnapshot => look({ flushed: 200n }, 0, ms < 5_000 ? 200n : 300n);
     assert.equal(silentAfter(after), 6_500);

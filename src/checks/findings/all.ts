@@ -24,7 +24,8 @@ export interface CheckOptions extends TargetOptions, BlockerOptions {
 
 /**
  * The findings for `pgcm failover`. The most serious findings come first.
- * @param ownId the id of this switchover. The findings leave out this switchover's lock and its move request.
+ * @param ownId identifies the current switchover. Its own lock and its own request to move the primary are not
+ * reported as problems.
  */
 export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: string): readonly Finding[] {
   const isLeftover = (run: string): boolean => run !== ownId;

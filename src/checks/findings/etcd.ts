@@ -51,8 +51,8 @@ export function routeFindings(facts: Facts): readonly Finding[] {
 export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[] {
   const found = valueOf(lock);
   if (found === undefined || found.holder?.id === ownId) return [];
-  // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor), which uses a longer
-  // lease.
+  // A lock that does not name its holder comes from pgsql-cluster-manager (pgcm's predecessor). After a crash, such a
+  // lock takes longer to expire than a lock of pgcm.
   const lease = found.holder === undefined ? '60s' : '10s';
   const wayOut = `wait until that failover ends. If its process has died, the lock expires after ${lease}. To remove such a stale lock sooner, run: pgcm cleanup`;
   return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
@@ -80,7 +80,7 @@ export function historyFindings(facts: Facts, expiry: Milliseconds | 'never'): r
     problems.length === 0
       ? ''
       : `; pgcm could not read ${problems.length} of the history entries, first error: ${problems[0] ?? ''}`;
-  const text = `the history does not show yet how long clients wait during a failover; ${limit}${unread}`;
+  const text = `the history of switchovers does not show yet how long clients will wait; ${limit}${unread}`;
   return [notice('no-history', '', text, '')];
 }
 

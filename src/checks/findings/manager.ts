@@ -28,8 +28,8 @@ export function managerFindings(facts: Facts): readonly Finding[] {
 function quorum({ nodes }: Facts): readonly Finding[] {
   const cut = nodes.filter(({ inspection }) => {
     const found = valueOf(inspection)?.manager;
-    // If the cluster manager reports a `no-quorum` obstacle, that obstacle becomes a finding with more details. Skip
-    // the node in that case, to avoid a duplicate.
+    // `obstacles` lists the problems that the cluster manager reports, and managerFindings() turns each into a finding.
+    // Skip a node whose list already has `no-quorum`, so that the lost quorum is not reported twice.
     return found?.topology.quorum === false && !found.obstacles.some(({ kind }) => kind === 'no-quorum');
   });
   const wayOut = 'repair the network, or start the other nodes';
@@ -97,7 +97,7 @@ export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean
       forbids(
         'leftover-move',
         '',
-        `the cluster manager still has the request of switchover ${run} to move the primary`,
+        `the cluster manager still has a request to move the primary, left by switchover ${run}`,
         wayOut,
       ),
     );

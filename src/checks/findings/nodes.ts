@@ -14,10 +14,12 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
 }
 
 /**
- * Whether a switchover can go ahead although this node is unhealthy. This is true only for a standby that has no `pgcm
- * supervise` of its own, and is monitored from another host. Also, PostgreSQL must be the only unhealthy component of
- * the node. The switchover does not need this node: pgcm pauses no clients there, and never promotes an unhealthy
- * standby.
+ * Whether a switchover can go ahead although this node is unhealthy. All of these conditions must be true:
+ * - The node is a standby.
+ * - The node has no `pgcm supervise` of its own, and is monitored from another host.
+ * - PostgreSQL is the only unhealthy component of the node.
+ *
+ * A switchover does not need such a node: pgcm pauses no clients there, and never promotes an unhealthy standby.
  */
 function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
   if (api.isShared !== true || primariesOf(facts).includes(name)) return false;
@@ -32,7 +34,8 @@ function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly
   if (!senders.some((sender) => sender.name === name)) {
     return [notice('standby-down', name, `this standby does not work: ${why}`, 'repair this standby')];
   }
-  // During its shutdown, the old primary waits until every connected standby has confirmed the last WAL.
+  // A switchover shuts down the old primary. This shutdown waits until every connected standby has confirmed the last
+  // WAL, so a standby that hangs delays the switchover.
   const text = `this standby is connected to the primary, but does not answer: ${why}. If this standby hangs, a failover makes clients wait for the whole wal_sender_timeout of the primary`;
   return [overridable('standby-down', name, text, 'repair this standby, or stop it')];
 }
@@ -44,8 +47,8 @@ function health(node: NodeFacts): readonly Finding[] {
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
     const { error, why } = node.health;
-    // `pgcm supervise` may just be restarting, which takes a second at most. In that case, report the finding as
-    // `unreachable`. A switchover then retries its checks for a short time, instead of failing at once.
+    // If pgcm could not connect, `pgcm supervise` may just be restarting, which takes a second at most. So use the kind
+    // `unreachable`: for this kind, a switchover retries its checks for a short time instead of failing at once.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that the entry ${node.api.endpoint} in failover-api-endpoints is correct`;
     return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
@@ -75,7 +78,7 @@ function health(node: NodeFacts): readonly Finding[] {
     if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message));
     if (part !== 'pgbouncer')
       return forbids('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
-    // --force can override a failed PgBouncer, because only the clients of that PgBouncer are affected.
+    // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
     return overridable('bouncer-silent', subject, text, 'start PgBouncer on this node');
   });
 }

@@ -109,7 +109,7 @@ function settings(
 /**
  * Reports proxies whose registration in etcd has disappeared, usually because they are down. On an application host, a
  * switchover cannot pause the clients without the proxy. On a Postgres node, `pgcm supervise` pauses the clients
- * instead. But without the proxy, nothing sends them to the new primary.
+ * instead, but only the proxy can point PgBouncer to the new primary.
  */
 export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
@@ -125,7 +125,7 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
       );
     }
     const text = `${what}; in a switchover, the clients of this proxy's PgBouncer would wait for the whole pause-expiry, because nothing would send them to the new primary`;
-    const wayOut = `start this proxy; if another program has replaced the proxy and configures this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
+    const wayOut = `start this proxy; if you now use another program to configure this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
     return overridable('vanished-proxy', id, text, wayOut);
   });
 }
@@ -169,7 +169,7 @@ export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolea
           forbids(
             'leftover-request',
             '',
-            `etcd still has the request of switchover ${request.id} to pause all clients`,
+            `etcd still has a request to pause all clients, left by switchover ${request.id}`,
             wayOut,
           ),
         ]

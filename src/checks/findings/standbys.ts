@@ -27,7 +27,7 @@ interface Candidate {
 export function standbyFindings(facts: Facts, options: TargetOptions): readonly Finding[] {
   const primary = primaryNode(facts);
   const inspection = primary && valueOf(primary.inspection);
-  // If the primary's node does not answer, another check reports that.
+  // If the primary's node does not answer, another check reports the problem, so report nothing here.
   if (primary === undefined || inspection?.manager === undefined) return [];
   if (inspection.postgres === undefined) {
     const text = 'PostgreSQL on the primary does not answer, so its standbys are not known';
@@ -128,8 +128,7 @@ function problemsAtPrimary(
 ): Problems {
   const address = addressOf(facts, name);
   const named = primary?.senders.filter((sender) => sender.name === name) ?? [];
-  // The application_name alone does not identify the standby: a copied configuration may contain the name of another
-  // node.
+  // Compare the address too. A server with a copied configuration may connect with this member's application_name.
   const sender = named.find(
     (s) => address === undefined || s.address === undefined || isSameHost(s.address, address),
   );

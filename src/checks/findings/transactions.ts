@@ -37,8 +37,10 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
  * cannot log in to PostgreSQL, and so cannot run CHECKPOINT before the pause. Clients then wait while the shutdown
  * checkpoint writes all dirty pages.
  *
- * pgcm assumes that this checkpoint is as large as five minutes of the primary's WAL. Writing 1 GB took 1.4 s on a fast
- * disk, and takes about ten seconds on a slow disk. Most clients tolerate a wait of that length.
+ * To estimate the size of that checkpoint, pgcm uses the amount of WAL that the primary writes in five minutes.
+ *
+ * The limit is 1 GB because most clients tolerate the time that it takes to write this much: we measured 1.4 s on a
+ * fast disk, and a slow disk needs about ten seconds.
  */
 const LONG_CHECKPOINT = 1_024 ** 3;
 

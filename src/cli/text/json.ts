@@ -41,28 +41,28 @@ const member = object({
 const obstacle = object({
   kind: text(
     64,
-    'The kind of obstacle, such as "maintenance". docs/operations.md lists all kinds. Scripts can rely on their names.',
+    'The kind of obstacle, such as "maintenance". docs/operations.md lists all kinds. Scripts can rely on these values.',
   ),
   text: text(2_000, 'A description of the obstacle, in the terminology of the cluster manager.'),
   way_out: text(2_000, 'Which command to run, or what to wait for.'),
 });
 
-/** What `pgcm status --json` prints. */
+/** The output of `pgcm status --json`. */
 export const clusterStatus = new JsonRecord(
   'status',
   16_000_000,
   object({
     taken_at: date(
-      'When the command read this status, according to the clock of the machine that ran the command.',
+      'The time at which the command read this status, according to the clock of the machine that ran the command.',
     ),
     well: flag('True if the lists "wrong" and "unknown" are both empty. The exit status is then 0.'),
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
-    notes: list(text(2_000, ''), 100, 'What an administrator should know, although nothing is wrong.'),
+    notes: list(text(2_000, ''), 100, 'Information for the administrator. Notes are not problems.'),
     route: object({
       address: text(64, 'The address of the server to which clients are sent.'),
       revision: revision('The revision of the route in etcd.'),
-      since: date('When the server with this address became the primary. Missing if not known.').optional(),
+      since: date('The time at which this server became the primary. Missing if not known.').optional(),
     })
       .optional()
       .meta({
@@ -79,7 +79,9 @@ export const clusterStatus = new JsonRecord(
       revision: revision('The create revision of the lock key in etcd.'),
       holder: lockHolder.schema
         .optional()
-        .meta({ description: 'Who holds the lock. Missing if the holder stored no name.' }),
+        .meta({
+          description: 'Who holds the lock. Missing if the holder is unknown, as with pgsql-cluster-manager.',
+        }),
     })
       .optional()
       .meta({ description: 'The failover lock. Missing if nobody holds it, or if not known.' }),
@@ -90,7 +92,7 @@ export const clusterStatus = new JsonRecord(
     moves: list(
       text(128, ''),
       100,
-      'The id of each switchover whose request to move the primary is still stored in the cluster manager. Missing if not known.',
+      'The requests to move the primary that are still stored in the cluster manager. Each entry is the id of the switchover that made the request. Missing if not known.',
     ).optional(),
     entitled: list(
       text(256, ''),
@@ -103,7 +105,7 @@ export const clusterStatus = new JsonRecord(
         text: text(1_000, 'What pgcm is doing or waiting for.'),
       }),
       100,
-      'What pgcm is doing with PostgreSQL on each member. Empty unless this is a native cluster.',
+      'The current activity of pgcm on each member. Only native clusters report this.',
     ),
     obstacles: list(
       obstacle,
@@ -112,8 +114,11 @@ export const clusterStatus = new JsonRecord(
     ),
     certificates: list(
       object({
-        host: text(256, 'The name of the node, or the address of its failover API.'),
-        expires: date('When the certificate of its failover API expires.'),
+        host: text(
+          256,
+          'The name of the node. If the host is not a known node, the address of its failover API.',
+        ),
+        expires: date('The time at which the certificate of the failover API expires.'),
       }),
       100,
       'The certificate expiry date of each host whose failover API uses TLS.',
@@ -136,7 +141,7 @@ export function statusJson(status: ClusterStatus): string {
   });
 }
 
-/** What `pgcm history --json` prints. */
+/** The output of `pgcm history --json`. */
 export const history = new JsonRecord(
   'history',
   200_000_000,
@@ -150,7 +155,7 @@ export function historyJson(listing: HistoryListing): string {
   return history.serialise(listing);
 }
 
-/** What `pgcm failover --dry-run --json` prints. */
+/** The output of `pgcm failover --dry-run --json`. */
 export const switchoverPlan = new JsonRecord(
   'switchover plan',
   1_400_000,

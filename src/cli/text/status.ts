@@ -99,8 +99,9 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
 }
 
 /**
- * What the column PAUSE shows while a proxy cannot reach a primary. `held`: clients wait. `over`: the outage has lasted
- * longer than the option `hold-timeout` allows, so clients get errors.
+ * The texts for the column PAUSE while a proxy cannot reach a primary.
+ * - `held`: clients wait.
+ * - `over`: the outage has lasted longer than the option `hold-timeout` allows, so clients get errors.
  */
 const heldText = { held: 'held: no primary', over: 'errors: no primary' } as const;
 

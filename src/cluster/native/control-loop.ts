@@ -71,8 +71,8 @@ export class ControlLoop implements Service {
   };
   #failures = 0;
   /**
-   * Set while this member postpones its actions (see `#shouldPostpone()`). `reason` is the id of the switchover or, in
-   * a failover, the timeline of the old primary. `since` is the time at which the delay began.
+   * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
+   * began. `reason` identifies the cause: a switchover by its id, or a failover by the timeline of the old primary.
    */
   #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
 
@@ -161,9 +161,9 @@ export class ControlLoop implements Service {
     const successors = [...(record?.entitled.keys() ?? [])].filter(
       (name) => name !== member && shared.report(name)?.state === 'standby',
     );
-    // If the primary has stopped, delay its restart so that another member is promoted first. PostgreSQL restarts as a
-    // standby. If clients were still routed to this host at that time, they would reconnect, and their writes would
-    // fail.
+    // If this member is the primary and its PostgreSQL has stopped, delay the restart so that another member is
+    // promoted first. pgcm always starts PostgreSQL as a read-only standby. Without the delay, clients that are still
+    // routed to this host would connect to this standby, and their writes would fail.
     const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {
@@ -289,8 +289,8 @@ export class ControlLoop implements Service {
     this.#problem = text;
     this.#report(this.#local, text);
     if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
-    // A failed attempt can itself change keys in etcd, such as this member's status report. Use a plain sleep here, so
-    // that such a change does not wake the loop and cut the backoff short.
+    // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end
+    // `#wake.wait()` early, and cut the backoff short. So use `sleep()` here.
     await sleep(delay, signal);
   }
 }

@@ -58,8 +58,8 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
 }
 
 /**
- * Throws if another member has ever seen an entitlement record. In that case, a cluster already exists, and etcd has
- * lost its record. The other member may have newer data, which would be missing from a new cluster.
+ * Throws if another member has ever seen an entitlement record. In that case, a cluster already exists, but the record
+ * is missing from etcd. The other member may have newer data, which would be missing from a new cluster.
  */
 function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
   const others = coordination.reports.filter(({ name, record }) => name !== member && record > 0);
@@ -76,7 +76,7 @@ async function ownData(
   signal: AbortSignal,
 ): Promise<Data> {
   const state = await server.look(signal);
-  // An earlier attempt may have been interrupted after it had created the database.
+  // An interrupted `pgcm create` may have left a complete but unused database behind. Reuse that database.
   if (state.kind === 'stopped' && state.isNew === true) {
     return { system: state.systemIdentifier, timeline: 1, position: 0n };
   }

@@ -3,8 +3,8 @@ export interface View {
   /** An administrator has run `pgcm maintenance on`. */
   readonly maintenance: boolean;
   /**
-   * The state of the entitlement record ("the record") in etcd. The record names the primary and the members that may
-   * be promoted.
+   * The state of the entitlement record ("the record") in etcd. The record names the primary. It also lists the members
+   * that may be promoted.
    * - `unreadable`: etcd does not answer.
    * - `missing`: this member has never seen a record.
    * - `untrusted`: the record is lost, is damaged, belongs to another cluster, or is older than one that this member
@@ -51,9 +51,9 @@ export interface View {
   /**
    * True if all of these conditions hold:
    * - The record lists this standby as promotable.
-   * - The standby has reached the WAL position that the record gives for it.
-   * - pgcm itself started this PostgreSQL. pgcm starts it with a synchronous_standby_names that no standby matches.
-   *   After a promotion, this setting blocks commits until the record confirms the new primary.
+   * - The standby has reached the WAL position that was stored in the record when the standby was added.
+   * - pgcm itself started this PostgreSQL. This matters because pgcm sets synchronous_standby_names to a value that no
+   *   standby matches. After a promotion, this setting blocks commits until the record confirms the new primary.
    */
   readonly isPromotable: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
@@ -65,7 +65,7 @@ export interface View {
 /**
  * - `wait`: change nothing.
  * - `start`: start PostgreSQL as a standby.
- * - `stop`: stop PostgreSQL immediately. It will then be started as a standby.
+ * - `stop`: stop PostgreSQL immediately. A later `start` action brings PostgreSQL back as a standby.
  * - `copy`: copy the data of the primary.
  * - `repair`: remove this member from the record, stop PostgreSQL, and run pg_rewind. If pg_rewind fails, copy the data
  *   of the primary.
@@ -149,7 +149,7 @@ export const decisions = [
     name: 'unconfirmed',
     when: { local: 'primary' },
     action: 'stop',
-    why: 'PostgreSQL accepts writes here, but the record does not confirm it as the primary. It is safe to stop it',
+    why: 'PostgreSQL accepts writes, but the record does not confirm this member as the primary. Stopping is safe',
   },
   {
     name: 'no-data',

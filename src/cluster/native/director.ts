@@ -27,7 +27,7 @@ export interface Director {
 
   /**
    * Called after each check of the local PostgreSQL.
-   * @param problem why the control loop's last action failed, or undefined if it succeeded
+   * `problem` says why the control loop's last action failed. It is undefined if that action succeeded.
    */
   onReport(local: LocalView, doing: string, problem: string | undefined): void;
 

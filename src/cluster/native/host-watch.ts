@@ -53,9 +53,9 @@ export class HostWatch {
   #heardAt: Milliseconds = 0;
 
   /**
-   * @param silence the value of silence-timeout
-   * @param onChange called when `state` or `isQuiet` has changed
-   * @param onFrozen called when this process resumes after being frozen for several seconds
+   * @param silence - The value of the option `silence-timeout`.
+   * @param onChange - Called when `state` or `isQuiet` has changed.
+   * @param onFrozen - Called when this process resumes after being frozen for several seconds.
    */
   constructor(silence: Milliseconds, onChange: () => void, onFrozen: (span: Milliseconds) => void) {
     this.#silence = silence;

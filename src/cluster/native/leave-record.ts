@@ -11,9 +11,9 @@ const ATTEMPTS = 20;
  * Removes this member from the entitlement record in etcd, which lists the members that may be promoted. Call this
  * function before pg_rewind or pg_basebackup changes the data.
  *
- * The function writes the record even if this member is not listed. An earlier request to add this member may still be
- * on its way to etcd. That request succeeds only if the record's revision is unchanged (compare-and-swap). The new
- * write changes the revision, so the earlier request fails.
+ * A delayed request to add this member may still be on its way to etcd. To make such a request fail, the function
+ * writes the record even if this member is not listed. The write changes the record's revision, and the delayed request
+ * succeeds only if the revision is unchanged (compare-and-swap).
  * @throws PgcmError `conflict` if the record names this member as the primary or as the next primary
  */
 export async function leaveRecord(

@@ -68,8 +68,8 @@ const REPEAT_INTERVAL: Milliseconds = 1_000;
 const BATCH_DELAY: Milliseconds = 50;
 
 /**
- * Replaces `BATCH_DELAY` while a switchover moves the primary to another member. This member then reports the new
- * primary later, but clients do not depend on that report. The new primary publishes its own address in etcd.
+ * Replaces `BATCH_DELAY` during a switchover to another member, so that reports do not slow down the switchover.
+ * Clients do not notice this longer delay, because the new primary publishes its own address in etcd.
  */
 const MOVE_BATCH_DELAY: Milliseconds = 500;
 
@@ -102,8 +102,8 @@ export class Native implements ClusterManager {
     this.#options = options;
     const onChange = (): void => {
       this.#changed.set(this.#changed.value + 1);
-      // A standby may have asked through etcd whether this member is alive. This member's status report in etcd carries
-      // the reply (see second-opinion.ts).
+      // A standby may have asked through etcd whether this member is alive. To reply, publish this member's status
+      // report in etcd (see second-opinion.ts).
       reporter.publish();
       loop.wake();
     };
@@ -286,8 +286,8 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Adds this member to the list of members in etcd, and then watches etcd for changes. If another host has the same
-   * name, this member tries again until an administrator has changed one of the names.
+   * Adds this member to the list of members in etcd, and then watches etcd for changes. Adding fails if another host
+   * already uses this member's name. This method then retries until an administrator has renamed one of the two.
    */
   async #registerAndWatch(signal: AbortSignal): Promise<void> {
     const { coordination, registration, self, director } = this.#options;

@@ -44,8 +44,8 @@ export interface LocalView {
   readonly position: bigint;
   /**
    * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet. During that time,
-   * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, `isKnown`
-   * becomes true, and PostgreSQL counts as 'starting'.
+   * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, pgcm
+   * assumes that PostgreSQL is starting up: `state` is 'starting', and `isKnown` becomes true.
    */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
@@ -59,8 +59,8 @@ const PORT_TIMEOUT: Milliseconds = 500;
 
 /**
  * pgcm warns if the clock skew between a standby and the primary reaches this value. The skew is measured as the time
- * between sending and receiving the last replication message. If a host was frozen, that time can include the freeze.
- * The skew can then be wrong until PostgreSQL closes the old replication connection.
+ * between sending and receiving the last replication message. If a host froze between these two moments, the freeze
+ * looks like clock skew. The false warning can last until PostgreSQL closes that replication connection.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -68,13 +68,13 @@ const MINUTE: Milliseconds = 60_000;
 export class Observer {
   readonly #options: ObserverOptions;
   readonly stream: StreamCheck;
-  /** PostgreSQL's last answer. It is kept so that a briefly unresponsive primary still counts as the primary. */
+  /** PostgreSQL's last answer. While PostgreSQL is unresponsive, pgcm assumes that its role has not changed. */
   #answered: LocalView | undefined;
   /**
-   * When PostgreSQL stopped answering. The value is undefined while PostgreSQL is responsive, stopped or starting up.
+   * The time at which PostgreSQL stopped answering. Undefined while PostgreSQL is responsive, stopped or starting up.
    */
   unansweredSince: Milliseconds | undefined;
-  /** When this standby last streamed. */
+  /** The last time at which this standby was streaming. */
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
   /**
@@ -144,7 +144,8 @@ export class Observer {
     const { shared } = this.#options;
     const isMember = shared.seen !== undefined;
     if (!isMember && shared.record?.kind !== 'record') return 'missing';
-    // Until `coordination` has been read from etcd, pgcm does not know whether maintenance mode is on.
+    // `coordination` says whether maintenance mode is on. Until pgcm has read it from etcd, the record counts as
+    // 'unreadable', so that pgcm does not act on the record during maintenance.
     const isKnown = shared.record !== undefined && shared.coordination !== undefined;
     if (!isKnown || !shared.hearsEtcd) return 'unreadable';
     if (shared.record.kind === 'missing') return 'untrusted';
@@ -185,8 +186,8 @@ export class Observer {
       return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
     }
     const lost = state.kind === 'empty' ? state.lost : undefined;
-    // `lost` is set if the data directory is empty but used to hold data. If that data belonged to another cluster,
-    // assume that an administrator removed it on purpose.
+    // `lost` is set if the data directory is empty but used to hold data. Report 'vanished' only if that data
+    // belonged to this cluster. Another cluster's data was probably removed on purpose by an administrator.
     return lost !== undefined && lost.systemIdentifier === this.#system
       ? { ...only('vanished'), advice: lost.advice }
       : only(state.kind);
@@ -216,8 +217,8 @@ export class Observer {
     if (own === undefined || own === system) return undefined;
     const { dataDirectory: data } = this.#options;
     return (
-      `${data} has the system identifier ${system}, and the cluster has ${own}. If you do not need this data here, ` +
-      `stop the PostgreSQL that uses it, and run: mv ${data} ${data}.${system}`
+      `${data} belongs to another cluster: its system identifier is ${system} instead of ${own}. ` +
+      `If you do not need this data here, stop the PostgreSQL that uses it, and run: mv ${data} ${data}.${system}`
     );
   }
 
@@ -239,8 +240,9 @@ export class Observer {
       return state;
     }
     const now = monotonic();
-    // Keep resetting the timer during a promotion attempt. If the attempt fails, the standbys take turns again, in a
-    // new order.
+    // Each standby waits for its turn before it reports the primary as lost. The wait starts at `#lostSince`. While a
+    // promotion is in progress, keep restarting the wait. If that promotion fails, the standbys then take turns again
+    // from the beginning, in a new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
     return now - this.#lostSince >= this.#place(record) * PROMOTION_STAGGER ? 'lost' : 'unknown';
   }
@@ -253,17 +255,18 @@ export class Observer {
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
     if (report?.primaryOf === record.timeline) {
-      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. The
-      // primary's status report in etcd may then be outdated, so check the port of PostgreSQL.
+      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. In that
+      // case, nothing updates the primary's status report in etcd. So check directly whether PostgreSQL still listens.
       const isAlone = host.state === 'refuses' && listed !== undefined;
       return isAlone && !(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))
         ? 'lost'
         : 'works';
     }
-    // Ignore a status report that the primary wrote before it was promoted.
+    // The member that the record names does not report itself as the primary. If its status report is up to date, the
+    // primary is lost. But a report that the member wrote before its promotion proves nothing.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
-    // If the primary's host is unreachable, a failed port check would prove nothing: the network could be at fault.
+    // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (!(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))) return 'lost';
     // PostgreSQL's port accepts connections, but that only proves that the kernel is alive. The primary counts as
@@ -304,9 +307,9 @@ function only(state: View['local']): LocalView {
 }
 
 /**
- * Whether the member may be promoted. Being listed in the entitlement record is not enough: the member must also have
- * reached the WAL position recorded there. A member whose disk was restored from a backup can be behind that position,
- * and lack acknowledged commits.
+ * Whether the member may be promoted. The entitlement record lists each promotable member with a WAL position. The
+ * member must be listed, and must have reached its listed position. A member whose disk was restored from a backup can
+ * be behind that position, and lack acknowledged commits.
  */
 function isPromotable(record: Entitlement | undefined, member: string, role: LocalRole | undefined): boolean {
   const position = record?.entitled.get(member);

@@ -21,7 +21,7 @@ export interface PromotionOptions {
   readonly server: Pick<Server, 'promote' | 'stop'>;
   readonly replication: Pick<ReplicationControl, 'connect' | 'keepReady'>;
   /**
-   * Returns the newest entitlement record that each reachable member has seen. This member is included.
+   * For this member and each other reachable member, returns the newest entitlement record that the member has seen.
    * The record is stored in etcd, and names the primary and the members that may be promoted.
    */
   readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
@@ -90,7 +90,7 @@ export async function becomePrimary(
     }
     const confirmedAt = monotonic();
     // Remove the barrier (step 4). This needs the advisory lock that `session` took. If the session has ended, the lock
-    // is gone. Then `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
+    // is gone. In that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
     if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
@@ -145,8 +145,8 @@ interface Claimed {
  * copy is stale, the attempt fails. Then the second attempt reads the record from etcd.
  *
  * If the primary was lost, pgcm always reads the record from etcd first. The etcd leader may have failed together with
- * the primary. A write during the election of a new etcd leader may get lost. A read waits until the election is over,
- * so pgcm does not write the claim too early.
+ * the primary. A write during the election of a new etcd leader may get lost. A read, however, waits until the election
+ * is over. So reading first delays the write of the claim until etcd has a leader again.
  *
  * @throws PgcmError `conflict` if this member must not become the primary now
  */
@@ -167,7 +167,7 @@ async function claim(
   }
   const reading = await options.store.read(signal);
   const claimed = claimIn(reading);
-  // Give up if a new claim has appeared since pgcm decided to promote this member.
+  // Give up if etcd has a claim that the cached copy lacks: a promotion has begun since pgcm chose this member.
   if (claimed !== undefined && claimed.timeline !== claimIn(latest)?.timeline) {
     const text = `${claimed.member} is being promoted to timeline ${claimed.timeline}`;
     throw new PgcmError('conflict', text, { retryable: true });
@@ -216,7 +216,7 @@ async function claimWith(
 }
 
 /**
- * Records in etcd that this member is the primary. Another member may have changed the record since the claim, for
+ * Writes this member into the record as the primary. Another member may have changed the record since the claim, for
  * example to take itself off the list of promotable members. This does no harm as long as the record still contains the
  * claim.
  */

@@ -9,7 +9,7 @@ export interface ReporterOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
-  /** Whether disk I/O hangs on this member. This matters only on the primary. */
+  /** Whether disk I/O hangs on this member. Only the primary reports a hanging disk. */
   readonly diskHangs: () => boolean;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
@@ -46,8 +46,8 @@ export class Reporter {
   }
 
   /**
-   * Publishes the last report again, with fresh values in the fields `asks` and `answers`. A standby uses `asks` to ask
-   * whether the primary is alive, and the primary replies in `answers` (see SecondOpinion).
+   * Publishes the last report again, and updates only two of its fields: `asks` and `answers`. A standby uses `asks` to
+   * ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion).
    */
   publish(): void {
     if (this.#lastReport === undefined) return;
@@ -61,8 +61,8 @@ export class Reporter {
    * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
    * decide which of them is promoted.
    *
-   * The saved position then stays fixed. Otherwise pgcm would never be idle: a new position causes a new report, the
-   * report wakes the control loop, and the control loop finds an even newer position.
+   * Reports contain this saved position instead of the current one, which keeps changing. Every changed report wakes
+   * the control loop. With the current position, the loop would then change the report again, and never be idle.
    */
   #notePosition(position: bigint): void {
     const { shared, opinion } = this.#options;

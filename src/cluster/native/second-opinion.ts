@@ -15,7 +15,8 @@ export interface SecondOpinionOptions {
  * If this member cannot reach the primary directly, perhaps only the network between the two hosts has failed. So this
  * class checks through etcd whether the primary is alive. Each member has a status report in etcd. This member starts a
  * liveness check by writing a new sequence number into its report. The primary answers by echoing that number in its
- * own report. After that, the primary counts as alive as long as its report is in etcd.
+ * own report. A report disappears some seconds after its writer has died. So once the primary has answered, it counts
+ * as alive as long as its report is in etcd.
  */
 export class SecondOpinion {
   readonly #options: SecondOpinionOptions;
@@ -27,8 +28,8 @@ export class SecondOpinion {
   }
 
   /**
-   * The sequence number of this member's latest liveness check, or 0 if there was none. The number is not reset after
-   * the check, because a reset would cost another write to etcd.
+   * The sequence number of this member's latest liveness check, or 0 if there was none. The number stays in this
+   * member's report after the check, because resetting it would cost another write to etcd.
    */
   get question(): number {
     const { isQuiet, reports } = this.#options;

@@ -26,8 +26,8 @@ import { monotonic } from '../../util/clock.js';
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
 /**
- * If etcd has not answered for this long, the entitlement record counts as unreadable. `pgcm supervise` renews its
- * lease more often than this, so a healthy etcd is never silent for so long.
+ * If etcd has not answered for this long, the entitlement record counts as unreadable. A healthy etcd is never silent
+ * for so long, because `pgcm supervise` calls etcd at shorter intervals to renew a lease.
  */
 const MAX_ETCD_SILENCE: Milliseconds = 5_000;
 
@@ -49,7 +49,7 @@ export interface SharedStateOptions {
     read(signal: AbortSignal): Promise<SeenRecord | undefined>;
     write(seen: SeenRecord): Promise<void>;
   };
-  /** When etcd last answered, on the monotonic clock. */
+  /** The time of etcd's last answer, on the monotonic clock. */
   readonly heardAt: () => Milliseconds | undefined;
   /** Called whenever this member sees a change in etcd. */
   readonly onChange: () => void;
@@ -65,7 +65,7 @@ export class SharedState {
   #claim: (Claim & { readonly since: Milliseconds }) | undefined;
   /** How many claims of each member have failed since the last promotion. */
   readonly #failedClaims = new Map<string, number>();
-  /** When this member first saw the current request to move the primary. */
+  /** The time at which this member first saw the current request to move the primary. */
   #moveSince: Milliseconds = 0;
   #remembered: Promise<void> = Promise.resolve();
 
@@ -107,6 +107,7 @@ export class SharedState {
 
   /**
    * Resolves once the newest record has been saved to the local disk. Await this promise before you act on the record.
+   * Otherwise, after a crash, this member could accept an older record than the one that it has acted on.
    * @throws PgcmError if this member could not store the newest record that it has seen
    */
   get remembered(): Promise<void> {
@@ -189,8 +190,8 @@ export class SharedState {
   }
 
   /**
-   * Accepts a record from the etcd watch. The watch lags a little. So after this member has written the record, it
-   * passes the new record directly to this method.
+   * Accepts a record from etcd. Records usually arrive through the etcd watch, which lags a little. To avoid this lag,
+   * code that writes a new record also passes it directly to this method.
    */
   see(reading: EntitlementReading): void {
     if (reading.kind === 'record' && this.#record?.kind === 'record') {
@@ -222,7 +223,7 @@ export class SharedState {
     const { system, counter, highest: timeline } = record;
     if (counter === this.#seen?.counter && timeline === this.#seen.timeline) return;
     this.#seen = { system, timeline, counter };
-    // The error is not lost: the getter `remembered` tries again, and throws if that fails.
+    // A failed write can be ignored here. The getter `remembered` retries the write, and throws if the retry fails.
     this.#store().catch(() => undefined);
   }
 

@@ -84,8 +84,8 @@ export class StreamCheck {
     const now = monotonic();
     this.#silentSince ??= now;
     if (now - this.#silentSince < STREAM_GRACE_PERIOD) return 'fits';
-    // Ignore the last comparison if PostgreSQL has restarted since then. The data may have been repaired in the
-    // meantime.
+    // Ignore a comparison from before the last restart of PostgreSQL, because the data may have been repaired while
+    // PostgreSQL was down. A restart resets #silentSince, so such a comparison is older than #silentSince.
     const last = this.#comparison;
     const known = last?.timeline === record.timeline && last.at >= this.#silentSince ? last : undefined;
     if (known === undefined || now - known.at > COMPARE_EVERY) {

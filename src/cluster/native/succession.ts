@@ -11,8 +11,9 @@ export interface Candidate {
  * Returns how many candidates come before this member in the order of promotion. The candidates are sorted by:
  *
  * 1. Failed promotions, fewest first. So a broken standby cannot block the others for ever.
- * 2. WAL position, highest first. The others can follow the candidate with the most WAL without pg_rewind. This step is
- *    skipped unless every position is known, because all members must arrive at the same order.
+ * 2. WAL position, highest first. If the candidate with the most WAL is promoted, no other candidate needs pg_rewind.
+ *    Each member sorts the candidates on its own, and all members must arrive at the same order. So positions are
+ *    compared only if all of them are known.
  * 3. Name.
  */
 export function placeOf(member: string, candidates: readonly Candidate[]): number {

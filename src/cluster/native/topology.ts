@@ -3,7 +3,10 @@ import type { Coordination, ListedMember, MemberReport } from '../../domain/coor
 import type { Entitlement } from '../../domain/entitlement.js';
 
 export interface NativeState {
-  /** The record in etcd that names the primary and the promotable members. Undefined if it is missing or untrusted. */
+  /**
+   * The entitlement record in etcd, which names the primary and the promotable members. Undefined if etcd has no such
+   * record, or if the record cannot be trusted (see `whyNone`).
+   */
   readonly record: Entitlement | undefined;
   /** Why the record in etcd cannot be trusted. Undefined if the record is fine or does not exist. */
   readonly whyNone: string | undefined;

@@ -30,9 +30,9 @@ const MAX_REQUEST_LENGTH = 100_000;
  * environment variables follow, one NAME=VALUE per line. An empty line ends the request. The first line of the answer
  * is the exit status of the agent, and the second line is a text for the log of Pacemaker.
  *
- * If pgcm itself shuts down during an action, it sends no answer. The agent then retries. If pgcm stays down, the agent
- * handles monitor, stop and demote on its own. pgcm does not answer with an error during its shutdown, because
- * Pacemaker fences the node if a stop action fails.
+ * If pgcm itself shuts down during an action, it must not report an error: Pacemaker fences the node if a stop action
+ * fails. So pgcm sends no answer, and the agent retries. If pgcm stays down, the agent handles monitor, stop and demote
+ * on its own.
  */
 export function serveAgent(
   socket: Socket,

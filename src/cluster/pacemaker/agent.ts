@@ -50,8 +50,8 @@ export class Agent {
     return runWithDeadline(`looking for ${file}`, LOCK_FILE_TIMEOUT, signal, () =>
       access(file).then(
         () => true,
-        // If pgcm has no access to the folder, assume that the file exists. `rejoin` will then fail to delete the file,
-        // and report the reason.
+        // If pgcm has no access to the folder, assume that the file exists. Later, rejoin() (below) will fail to
+        // delete the file, and will report the reason.
         (error: unknown) => !(error instanceof Error && 'code' in error && error.code === 'ENOENT'),
       ),
     );

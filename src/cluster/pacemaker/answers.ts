@@ -14,14 +14,15 @@ export const OCF = {
 } as const;
 
 export interface Report extends LocalView {
-  /** Why PostgreSQL is not in the state that Pacemaker has requested. */
+  /** If PostgreSQL is not in the state that Pacemaker has requested, this text gives the reason. */
   readonly problem: string | undefined;
 }
 
 /**
  * The answer to Pacemaker's `monitor` action, which asks for the state of PostgreSQL.
- * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. In that case, a stopped PostgreSQL
- * is reported as "running", or as "failed" if `problem` is set.
+ * @param comesBack true if pgcm will restart PostgreSQL without involving Pacemaker. Pacemaker then has nothing to do,
+ * so the answer is "running" even while PostgreSQL is stopped. But if `problem` is set, the answer for a stopped
+ * PostgreSQL is "failed".
  */
 export function answerOf(
   { state, timeline, problem }: Report,

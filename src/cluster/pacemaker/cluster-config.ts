@@ -83,7 +83,10 @@ function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
   ];
 }
 
-/** Validates the name of the PostgreSQL resource (a promotable clone). Pacemaker uses this name as an XML id. */
+/**
+ * Validates the name of the PostgreSQL resource (a promotable clone). The name must be a valid XML id, because
+ * Pacemaker stores its configuration as XML.
+ */
 function cloneId(resource: string): string {
   if (/^[A-Za-z_][A-Za-z0-9._-]*$/.test(resource)) return resource;
   const may = 'use letters, digits, dots, dashes and underscores, with a letter first';
@@ -101,7 +104,7 @@ function membersProblems(members: readonly string[]): readonly string[] {
     const twice = values.find((value, at) => values.indexOf(value) !== at);
     return twice === undefined
       ? []
-      : [`two members have the ${['name', 'address', 'replication slot'][which]} ${quote(twice)}`];
+      : [`two members have the same ${['name', 'address', 'replication slot'][which]} ${quote(twice)}`];
   });
   return same.slice(0, 1).map((problem) => `cluster-members: ${problem}`);
 }

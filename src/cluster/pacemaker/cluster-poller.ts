@@ -17,9 +17,9 @@ export interface ClusterPollerOptions {
 
 /**
  * How often pgcm polls Pacemaker:
- *     calm       once per poll interval
- *     expecting  often, because this node is about to be promoted, and pgcm then needs up-to-date cluster state
- *     settling   most often, because this node was promoted, and clients wait until the node's address is in etcd
+ * - `calm`: Once per poll interval.
+ * - `expecting`: Faster. This node is about to be promoted, and pgcm will then need the current state of the cluster.
+ * - `settling`: Fastest. This node has been promoted, and clients are waiting until its address is in etcd.
  */
 type Pace = 'calm' | 'expecting' | 'settling';
 
@@ -34,7 +34,8 @@ const SETTLING: { readonly interval: Milliseconds; readonly span: Milliseconds }
 
 /**
  * When the primary begins to move, polling pauses for `span`, because a poll would slow down the move. Most moves end
- * within this time. Two pauses are at least `awakeAfter` apart, so that repeated pauses cannot hide a failed move.
+ * within this time. After a pause, pgcm keeps polling for at least `awakeAfter`. Otherwise, one pause could follow
+ * another, and pgcm would not notice that a move has failed.
  */
 const MOVE_PAUSE: { readonly span: Milliseconds; readonly awakeAfter: Milliseconds } = {
   span: 2_000,

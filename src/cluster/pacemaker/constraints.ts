@@ -15,7 +15,7 @@ export interface Preference {
   /** The name of the node, or undefined if the preference does not name exactly one node. */
   readonly node: string | undefined;
   /**
-   * When the preference expires, as a Unix timestamp in ms. Undefined if it never expires, or if pgcm cannot parse the
+   * The expiry time, as a Unix timestamp in ms. Undefined if the preference never expires, or if pgcm cannot parse the
    * date.
    */
   readonly end: number | undefined;
@@ -86,7 +86,7 @@ const parser = new XMLParser({
  * @throws PgcmError `invalid-answer`
  */
 export function parseConstraints(xml: string): readonly LocationConstraint[] {
-  // Refuse truncated output. The XML parser would report no error, and would silently miss some constraints.
+  // Check that the output is complete. The XML parser accepts truncated XML, so pgcm could silently miss constraints.
   if (!/(<\/constraints>|<constraints\s*\/>)\s*$/.test(xml)) {
     throw new PgcmError(
       'invalid-answer',
@@ -129,14 +129,15 @@ function toPreference(of: Rule, role: string | undefined): Preference {
     score: of['@score'] ?? (of['@score-attribute'] === undefined ? 'INFINITY' : '?'),
     role: of['@role'] ?? role,
     node: all ? node?.['@value'] : undefined,
-    // If the rule joins its conditions with `or`, it may still apply after the end date.
+    // A rule with `or` has no expiry time: after its date condition has expired, another condition may still be true.
     end: all && ends.length > 0 ? Math.min(...ends) : undefined,
   };
 }
 
 function endOf({ '@operation': operation, '@end': end }: DateExpression): number | undefined {
   if (end === undefined || !(operation === 'lt' || operation === 'in_range')) return undefined;
-  // Pacemaker writes `2026-11-21 13:10:26Z`. A date without a zone is in the local time of the host.
+  // Convert Pacemaker's date format (`2026-11-21 13:10:26Z`) to the ISO format that Date.parse expects. A date without
+  // a zone is in the local time of the host.
   const time = Date.parse(end.trim().replace(' ', 'T').replace(/\s+/g, ''));
   return Number.isNaN(time) ? undefined : time;
 }

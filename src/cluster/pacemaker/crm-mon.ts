@@ -52,7 +52,7 @@ const clone = z.looseObject({ '@id': z.string(), '@managed': flag.default(true) 
 
 /**
  * The parts of crm_mon's XML that pgcm reads. Pacemaker's file api-result.rng describes the whole XML. The parser
- * converts an empty element to an empty string.
+ * converts an empty element to an empty string, so some fields below also accept ''.
  */
 const result = z.object({
   'pacemaker-result': z.object({
@@ -205,7 +205,8 @@ export function topologyOf(
     };
   });
   return {
-    // Without a designated controller (DC) the cluster cannot decide anything, even if it has quorum.
+    // The designated controller (DC) is the node that makes Pacemaker's decisions. Without a DC, the cluster cannot
+    // act, so pgcm treats it as having no quorum.
     quorum: summary.current_dc['@present'] && summary.current_dc['@with_quorum'] === true,
     primary: findPrimary(members, resource),
     members,

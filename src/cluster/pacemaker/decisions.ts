@@ -1,7 +1,7 @@
 import { decide, decisions, type Decision, type View } from '../native/decide.js';
 import type { Order } from './agent-socket.js';
 
-/** These rows of the decision table (native/decide.ts) are left out, because Pacemaker handles these cases. */
+/** `table` below reuses the decision table of native/decide.ts. It omits these rows, which Pacemaker handles itself. */
 const PACEMAKER_DECIDES = ['cut-off', 'no-cluster', 'requested', 'lost', 'incomplete'];
 
 /** A new cluster has no entitlement record in etcd yet. The members start as standbys, and then create the record. */
@@ -9,7 +9,7 @@ const NEW_CLUSTER: Decision = {
   name: 'new-cluster',
   when: { record: 'missing' },
   action: 'wait',
-  why: 'there is no record of who may be promoted yet. pgcm creates the record when all members answer',
+  why: 'there is no record yet of who may be promoted. pgcm creates the record when all members answer',
 };
 
 const table: readonly Decision[] = decisions.flatMap((row: Decision) => {
@@ -49,8 +49,9 @@ export interface Situation {
 }
 
 /**
- * Decides what pgcm does with PostgreSQL between two requests from Pacemaker. pgcm always retries an interrupted base
- * backup. The resource parameters `rewind` and `rebuild` say which other repairs are allowed.
+ * Decides what pgcm does with PostgreSQL between two requests from Pacemaker. If this member needs a repair, the
+ * resource parameters `rewind` and `rebuild` say which methods are allowed. Retrying an interrupted base backup needs
+ * no such permission.
  */
 export function decideUnderPacemaker(situation: Situation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;
@@ -71,7 +72,7 @@ export function decideUnderPacemaker(situation: Situation): Decision {
   };
 }
 
-/** Whether a resource parameter means true. Accepts the spellings that Pacemaker's stock agents accept. */
+/** Parses a boolean resource parameter. Accepts the same spellings of "true" as Pacemaker's stock agents. */
 function isOn(value: string): boolean {
   return /^(yes|true|1|on|ja)$/i.test(value);
 }

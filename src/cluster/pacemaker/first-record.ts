@@ -7,7 +7,7 @@ export interface FirstRecordOptions {
   readonly members: readonly string[];
   /** How many PostgreSQL instances Pacemaker is configured to run (clone-max). */
   readonly instances: number;
-  /** @throws PgcmError if the member does not answer, or is not a standby */
+  /** Asks a member about its data. @throws PgcmError if that member does not answer, or is not a standby */
   readonly ask: (member: string, signal: AbortSignal) => Promise<StandbyData>;
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
 }
@@ -17,9 +17,10 @@ export interface FirstRecordOptions {
  * members are reachable, the member with the most WAL creates the record. A tie goes to the member whose name sorts
  * first.
  *
- * This host's option `cluster-members` must list all members. If it omitted the most recent primary, a member with less
- * WAL could create the record, and commits would be lost. To detect an incomplete list, pgcm compares the length of the
- * list with Pacemaker's clone-max. Unlike the option, clone-max is always the same on all nodes.
+ * This host's option `cluster-members` must list all members. If the most recent primary were missing from the list, a
+ * member with less WAL could create the record, and commits would be lost. To detect an incomplete list, pgcm compares
+ * the length of the list with Pacemaker's clone-max. Each host has its own list, but clone-max is one setting for the
+ * whole cluster.
  * @returns the reason why the record cannot be created. Returns undefined if the record now exists, or if it is up to
  * another member to create it.
  */

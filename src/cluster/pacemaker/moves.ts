@@ -87,7 +87,7 @@ export class Moves {
           { retryable: true },
         );
       }
-      // sleep() does not throw if the signal is aborted, but the next call of list() does.
+      // If the signal is aborted, sleep() just returns. The next call of list() then throws, which ends the loop.
       await sleep(CHECK_INTERVAL, signal);
     }
   }

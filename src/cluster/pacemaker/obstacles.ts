@@ -17,7 +17,8 @@ export interface Situation {
   readonly controller: string;
   /**
    * The path of the resource agent's lock file. While this file exists, the agent refuses to start a demoted primary.
-   * Undefined if the agent uses no lock file. pgcm looks up the path only after a Pacemaker action has failed.
+   * Undefined if the agent uses no lock file. Also undefined if Pacemaker reports no failed action, because pgcm needs
+   * the path only for its advice about a failed action.
    */
   readonly lockFile: string | undefined;
   /** The wall clock, in ms since 1970. Used to find out which constraints have expired. */
@@ -37,8 +38,10 @@ export function obstaclesOf(situation: Situation): readonly Obstacle[] {
 }
 
 /**
- * pgcm does not support the resource agent of PAF (PostgreSQL Automatic Failover). PAF does not tell Pacemaker which
- * standby is synchronous. Also, PAF cancels a promotion when pgcm removes the location constraint of the switchover.
+ * pgcm does not support the resource agent of PAF (PostgreSQL Automatic Failover), for two reasons:
+ * - pgcm asks Pacemaker which standby is synchronous, but PAF does not give Pacemaker this information.
+ * - pgcm moves the primary with a temporary location constraint. When pgcm removes the constraint, PAF cancels the
+ *   promotion.
  */
 function* unsupportedAgent({ mon }: Situation): Generator<Obstacle> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));

@@ -20,7 +20,10 @@ import { primaryScore, rate, type Scores } from './scores.js';
 const REPLAY_TIMEOUT: Milliseconds = 3_000;
 const REPLAY_CHECK_INTERVAL: Milliseconds = 20;
 
-/** How long a start action waits for PostgreSQL. Pacemaker promotes no member until that action returns. */
+/**
+ * How long a start action waits for PostgreSQL. The wait is limited, because Pacemaker promotes no member while a start
+ * action is running.
+ */
 const STARTS_WITHIN: Milliseconds = 20_000;
 
 /** After a failed promotion, Pacemaker gets this long to promote another member. */
@@ -53,7 +56,8 @@ export class Orders implements Director {
   readonly #options: OrdersOptions;
   /**
    * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. The flag is cleared once
-   * PostgreSQL is up and needs no repair. So if PostgreSQL crashes later, Pacemaker decides whether to restart it.
+   * PostgreSQL is up and needs no repair. So after a later crash, the control loop does not restart PostgreSQL until
+   * Pacemaker orders it.
    */
   #mayStart = false;
   /** Whether the control loop's last check showed that this member may be promoted. */
@@ -69,7 +73,7 @@ export class Orders implements Director {
   #interrupt = new AbortController();
   #parts: DirectedParts | undefined;
   #refusedUntil: Milliseconds = 0;
-  /** When `#rate` last saw this standby streaming. */
+  /** The last time at which the method `#rate` saw that this standby was streaming. */
   #streamedAt: Milliseconds = -STREAM_GRACE_PERIOD;
   #instances: number | undefined;
   /** The parameters of the Pacemaker resource. After pgcm starts, they are undefined until the agent sends them. */
@@ -105,8 +109,9 @@ export class Orders implements Director {
   }
 
   /**
-   * Sends the promotion score and the state of this member to Pacemaker. Each new value makes Pacemaker run its
-   * scheduler, and that run can delay a promotion. So pgcm usually sends new values only during a monitor action.
+   * Sends the state of this member and its promotion score to Pacemaker. Pacemaker promotes the member with the highest
+   * score. Each new value makes Pacemaker run its scheduler, and that run can delay a promotion. So pgcm usually waits
+   * for the next monitor action, instead of sending every change at once.
    */
   #rate(local: LocalView): void {
     const { member, scores } = this.#options;
@@ -115,7 +120,7 @@ export class Orders implements Director {
     // Ignore short interruptions of streaming: when the primary is replaced, all standbys lose their connection for a
     // moment.
     const streams = local.state === 'standby' && monotonic() - this.#streamedAt < STREAM_GRACE_PERIOD;
-    // Until etcd has answered, pgcm does not know who may be promoted.
+    // Send nothing before etcd has answered, because pgcm does not yet know who may be promoted.
     if (shared?.record === undefined || !local.isKnown || monotonic() < this.#refusedUntil) return;
     const rating = rate({
       member,
@@ -180,7 +185,7 @@ export class Orders implements Director {
       if (this.#lastReport.value?.state !== 'standby' || this.#instances === undefined) continue;
       const error = await createRecord(this.#instances, signal).catch(describeError);
       if (error === undefined || !problems.isNew('record', error)) continue;
-      const text = 'there is no record of who may be promoted yet, so no member is promoted';
+      const text = 'there is no record yet of who may be promoted, so no member is promoted';
       log.warn(events.nativeError, { error }, text);
     }
   }
@@ -254,7 +259,7 @@ export class Orders implements Director {
 
   /**
    * Waits until PostgreSQL accepts connections, but not longer than STARTS_WITHIN.
-   * @param isEnough returns true to stop waiting early
+   * The wait also ends as soon as `isEnough` returns true.
    */
   async #untilUp(isEnough: () => boolean, signal: AbortSignal): Promise<void> {
     const end = monotonic() + STARTS_WITHIN;
@@ -298,8 +303,8 @@ export class Orders implements Director {
         // that check if the control loop has already found the member promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
-        // The move counts as planned if the old primary has reported that it stepped down. If its host is dead, there
-        // is no report, and the move counts as unplanned.
+        // The move counts as planned if the old primary has reported that it stepped down. If the old primary's host is
+        // dead, there is no report, and the move counts as unplanned.
         const old = shared.report(shared.trusted?.primary ?? '');
         const isPlanned = old !== undefined && old.state !== 'primary';
         const promoted = await becomePrimary(promotion, isPlanned ? 'planned' : undefined, signal);
@@ -308,11 +313,13 @@ export class Orders implements Director {
           { ...promoted },
           `this member is the primary of timeline ${promoted.timeline}`,
         );
-        // Sending the score does not delay clients, because the address of the new primary is already in etcd.
+        // Sending the score takes time, but does not delay clients. The proxies find the new primary through its
+        // address in etcd, and that address is already there.
         await scores.set(primaryScore(promoted.timeline));
       });
     } catch (error) {
-      // Keep this member's score at -INFINITY for a while. Otherwise Pacemaker would try this member again.
+      // The promotion has failed. Keep this member's score at -INFINITY for a while, so that Pacemaker does not try to
+      // promote the same member again.
       this.#refusedUntil = monotonic() + PROMOTION_BACKOFF;
       // Resend the score even if pgcm has sent the same value before: somebody may have changed it in Pacemaker.
       scores.forget();
@@ -354,9 +361,9 @@ export class Orders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. If
-      // pgcm answered before then, it would report a primary that responds slowly as a standby. Pacemaker would then
-      // restart PostgreSQL.
+      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. An
+      // earlier answer would say "standby", even if PostgreSQL is a slow primary. Pacemaker would then restart
+      // PostgreSQL.
       if (report.isKnown) {
         return answerOf(report, this.#options.member, this.#mayStart, this.#parts?.shared.trusted);
       }

@@ -34,7 +34,7 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
   const addresses = new Map(config['cluster-members'].map((entry) => entry.split('=') as [string, string]));
   if (!addresses.has(member)) {
     const text =
-      `cluster-members does not contain this node, ${member}. It must list all members as NAME=ADDRESS, using their node names ` +
+      `cluster-members does not contain this node, ${member}. This option must list each member as NAME=ADDRESS, where NAME is the node name ` +
       'in Pacemaker. If Pacemaker has another name for this node (crm_node --name), set member-name to that name';
     throw new PgcmError('usage', text);
   }

@@ -65,7 +65,7 @@ export class Pacemaker implements ClusterManager {
   /** Maps node names to Corosync node ids. Updated by each call of `look`. */
   #nodeIds: ReadonlyMap<string, string> = new Map();
 
-  /** @param builtIn the part of pgcm that runs PostgreSQL. Set only if the cluster uses pgcm's own resource agent. */
+  /** `builtIn` is the part of pgcm that runs PostgreSQL. It is set only if the cluster uses pgcm's own agent. */
   constructor(
     config: PacemakerConfig,
     readonly builtIn?: BuiltInManager,
@@ -193,7 +193,8 @@ export class Pacemaker implements ClusterManager {
       }
       if (role === 'stopped' || failed || monotonic() >= limit) return this.#agent.rejoin(mon, node, signal);
       // Pacemaker shows this node as a standby. If there is no lock file, nothing needs to be done. If the lock file
-      // exists, the agent cannot have started the standby. Then wait until Pacemaker notices that PostgreSQL is down.
+      // exists, Pacemaker's status is outdated, because the agent refuses to start PostgreSQL while this file exists.
+      // In that case, wait until Pacemaker notices that PostgreSQL is down.
       if (!(await this.#agent.keepsDown(mon, signal))) return;
       await sleep(REJOIN_CHECK_INTERVAL, signal);
     }
@@ -214,7 +215,7 @@ export class Pacemaker implements ClusterManager {
   }
 }
 
-/** @param parts called only if the cluster uses pgcm's own resource agent */
+/** Creates the cluster manager. Calls `parts()` only if the cluster uses pgcm's own resource agent. */
 export async function create(
   config: PacemakerConfig & OwnAgentConfig,
   parts: () => Promise<OwnAgentParts>,

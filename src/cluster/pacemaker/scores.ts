@@ -40,7 +40,8 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
   switch (local.state) {
     case 'primary': {
       const isConfirmed = record?.primary === member && record.timeline === local.timeline;
-      // If etcd has no usable record, no other member can be promoted. So the primary keeps its score.
+      // If etcd has no usable record, no other member can be promoted. Demoting the primary would then leave the
+      // cluster without one. So in that case the score is undefined, which keeps the current score.
       const score = isConfirmed ? primaryScore(local.timeline) : record && '-INFINITY';
       return { score, state: 'running', dataStatus: 'LATEST' };
     }
@@ -53,8 +54,8 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
       return { score, state: 'wal receiver not streaming', dataStatus: 'DISCONNECT' };
     }
     default: {
-      // In a switchover, the old primary is down only until it comes back as a standby. Send nothing in that case: a
-      // changed node attribute would make Pacemaker's scheduler run while clients wait.
+      // Send nothing while a switchover restarts the old primary as a standby. Any changed node attribute makes
+      // Pacemaker's scheduler run, and that run could keep the paused clients waiting longer.
       if (comesBack && hasSuccessor) return undefined;
       // In all other cases, send -INFINITY. If the primary has died, this makes Pacemaker promote another member.
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';

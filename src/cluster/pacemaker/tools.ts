@@ -85,7 +85,7 @@ export async function settledState(
     const xml = await tools.get('crmadmin', ['--output-as=xml', '--status', name], signal);
     const state = parseControllerState(xml);
     if (state === IDLE || monotonic() >= end) return state;
-    // If the signal is aborted, the next `tools.get` throws.
+    // `sleep` does not throw if the signal is aborted. The loop still ends, because the next `tools.get` throws.
     await sleep(CHECK_INTERVAL, signal);
   }
 }

@@ -3,8 +3,9 @@ import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 
 /*
- * The parts of Patroni's REST API responses that pgcm uses. Patroni 3 and 4 differ in details. Unknown fields are
- * ignored. If pgcm does not recognise a state or role, it shows the value in messages, but does not act on it.
+ * The parts of Patroni's REST API responses that pgcm uses. The responses of Patroni 3 and 4 differ slightly, so pgcm
+ * ignores unknown fields. If pgcm does not recognise a state or role, it shows the value in messages, but does not act
+ * on it.
  */
 
 const text = z.string().max(1_000);
@@ -92,7 +93,7 @@ function parser<T extends z.ZodType>(what: string, schema: T): (body: string, ur
       new PgcmError('invalid-answer', `${url} did not answer with ${what}: ${why}`);
     let json: unknown;
     try {
-      // An absent field and null mean the same.
+      // Drop the fields that are null, so that the schema treats them as absent.
       json = JSON.parse(body, (_key, value: unknown) => value ?? undefined);
     } catch {
       throw refuse(`${quote(body)} is not JSON`);

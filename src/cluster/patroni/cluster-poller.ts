@@ -17,8 +17,8 @@ export interface ClusterPollerOptions {
 const LIST_INTERVAL = { calm: 5_000, lost: 1_000 } as const;
 
 /**
- * During a switchover, pgcm polls every `interval` ms, for at most `span` ms. Each poll makes Patroni run a query, so
- * faster polling could slow down the promotion.
+ * During a switchover, pgcm polls every `interval` ms. This fast polling ends after `span` ms at the latest. A shorter
+ * interval could slow down the promotion, because each poll makes Patroni run a query.
  */
 const MOVING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 40,
@@ -26,8 +26,8 @@ const MOVING: { readonly interval: Milliseconds; readonly span: Milliseconds } =
 };
 
 /**
- * Once the primary is lost, pgcm polls each member every `interval` ms, for at most `span` ms. With the default
- * settings, Patroni may need 45 s to replace the primary.
+ * Once the primary is lost, pgcm polls each member every `interval` ms. This fast polling ends after `span` ms at the
+ * latest. `span` is long because Patroni, with its default settings, may need 45 s to replace the primary.
  */
 const LOST: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 100,
@@ -86,8 +86,8 @@ export class ClusterPoller {
       try {
         await members.list(signal);
       } catch (error) {
-        // Report the error only if no members are known. Otherwise pgcm can still find the primary by polling the known
-        // members.
+        // Report the error only if no members are known. If pgcm knows members from an earlier list, it can still poll
+        // them to find the primary.
         if (members.names.length === 0) onAttempt({ began, kind: 'failed', error });
       }
       for (const name of members.names.filter((one) => !asking.has(one))) {

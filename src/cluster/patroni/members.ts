@@ -123,9 +123,8 @@ export class Members {
   /** Like `ask`, but sends a request even if the previous one has just timed out. */
   async askAnew(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     try {
-      // `signal` may live as long as the daemon. SharedQuestions adds an abort listener to the signal that it gets, and
-      // never removes the listener. With `signal`, these listeners would pile up. So SharedQuestions gets the
-      // short-lived signal `on` instead.
+      // SharedQuestions adds an abort listener to the signal that it gets, and never removes the listener. So pass the
+      // short-lived signal `on`. The caller's `signal` may live as long as the daemon, and would pile up listeners.
       return await runWithDeadline(`asking Patroni on ${member}`, 2 * this.#rest.timeout, signal, (on) =>
         this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );
@@ -186,7 +185,8 @@ export class Members {
   }
 
   /**
-   * Returns the member's timeline, or 0 if it is unknown. Patroni 3 reports a standby's timeline only in GET /cluster.
+   * Returns the member's timeline, or 0 if it is unknown. In Patroni 3, a standby's own answer lacks the timeline, so
+   * this method falls back on the answer to GET /cluster.
    */
   timelineOf(member: string): number {
     return statusOf(this.#answers.get(member))?.timeline ?? this.#listed(member)?.timeline ?? 0;
@@ -212,7 +212,7 @@ export class Members {
     const topology = topologyOf({ ...known, news: this.#answers });
     const { primary } = topology;
     // `began` shows how old the view is. If there is exactly one primary, `began` is the time when pgcm asked that
-    // primary. Otherwise the oldest of the cached answers determines `began`.
+    // primary. Otherwise it is the time of the oldest request whose answer is cached.
     const decisive = primary.kind === 'one' ? [this.#answers.get(primary.name)] : [...this.#answers.values()];
     const began = Math.min(...decisive.map((news) => news?.began ?? 0));
     return { began, view: { topology, addresses: this.#addresses } };

@@ -7,7 +7,10 @@ import { isOn, isSynchronous } from './view.js';
 export interface Situation {
   readonly cluster: Cluster;
   readonly settings: Settings;
-  /** The result of the access check: pgcm sent an empty POST /switchover to `member`, and got `answer`. */
+  /**
+   * The result of the access check, which tests whether Patroni allows this host to request a switchover. pgcm sent an
+   * empty POST /switchover to `member`, and got `answer`.
+   */
   readonly access: { readonly member: string; readonly answer: Answer } | undefined;
   /** The host on which this `pgcm supervise` runs. */
   readonly host: string;
@@ -26,7 +29,8 @@ export function obstaclesOf({ cluster, settings, access, host }: Situation): rea
 
 /**
  * Reports an obstacle if Patroni denies this host access to /switchover. The access check sends an empty request, which
- * is invalid on purpose. So status 400 (Bad Request) or 411 (Length Required) means that access was granted.
+ * is invalid on purpose. Patroni checks access first, and only then looks at the request body. So status 400 (Bad
+ * Request) or 411 (Length Required) means that access was granted.
  */
 function* refusalOf({ status, body }: Answer, member: string, host: string): Generator<Obstacle> {
   const found = (why: string, wayOut: string): Obstacle => ({
@@ -51,8 +55,8 @@ function* refusalOf({ status, body }: Answer, member: string, host: string): Gen
 }
 
 /**
- * Reports an obstacle if Patroni is paused (`patronictl pause`). pgcm never asks Patroni for an immediate switchover:
- * it schedules each one a few milliseconds ahead. A paused Patroni refuses scheduled switchovers.
+ * Reports an obstacle if Patroni is paused (`patronictl pause`). A paused Patroni refuses scheduled switchovers. This
+ * affects every switchover by pgcm, because pgcm always schedules them a few milliseconds ahead.
  */
 function* paused({ pause }: Cluster): Generator<Obstacle> {
   if (pause !== true) return;

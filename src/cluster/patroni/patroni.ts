@@ -37,8 +37,8 @@ export interface PatroniConfig {
 }
 
 /**
- * The state that all `Patroni` objects share. `create()` returns the object for the whole cluster. `remote.on()`
- * returns an object for a single member.
+ * There are several `Patroni` objects: `Patroni.create()` makes one for the whole cluster, and `remote.on()` makes one
+ * for a single member. They all share this state.
  */
 interface Shared {
   readonly config: PatroniConfig;

@@ -9,8 +9,8 @@ export interface RestOptions {
   /** The credentials for requests that change something. Read-only requests need no authentication. */
   readonly login: { readonly user: string; readonly password: string } | undefined;
   /**
-   * Whether all patroni-urls use https. If so, the credentials are never sent over http, even if Patroni reports an
-   * http address.
+   * Whether all patroni-urls use https. If so, pgcm never sends the credentials over http. This also applies to the
+   * member URLs that pgcm learns from Patroni.
    */
   readonly isEncrypted: boolean;
   readonly tls: (signal: AbortSignal) => Promise<Pem | undefined>;
@@ -53,8 +53,8 @@ export class Rest {
 
   /**
    * Sends a request that changes something. Patroni may require a password for such a request.
-   * If `isEncrypted` is set, this method refuses to send the password to an http URL.
-   * @throws PgcmError with the code `refused` in that case. Other failures have the same codes as in `get()`.
+   * @throws PgcmError with the code `refused` if the password would go to an http URL although `isEncrypted` is set.
+   *   Other failures have the same codes as in `get()`.
    */
   change(
     method: 'POST' | 'DELETE',

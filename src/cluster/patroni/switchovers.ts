@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: Milliseconds = 5_000;
 
 /**
  * How long pgcm waits for Patroni to decide on a switchover request. Patroni either drops the request, or begins to
- * stop the old primary. Patroni decides in the next cycle of its HA loop, and runs a checkpoint before the stop.
+ * stop the old primary. This time must cover Patroni's next HA loop cycle, and the checkpoint before the stop.
  */
 const DECISION_TIMEOUT: Milliseconds = 15_000;
 
@@ -111,12 +111,12 @@ export class Switchovers {
 
   /**
    * Sends the switchover request directly to the leader (the current primary). If pgcm sent the request to another
-   * member, the leader would not act immediately.
+   * member, the leader would notice the request only after a delay.
    *
-   * The leader refuses a scheduled time in the past, so pgcm corrects for clock skew. pgcm reads the leader's clock
-   * from the HTTP Date header, which has only whole seconds. For example, 12:00:05 can mean any time from 12:00:05.000
-   * to 12:00:05.999. From this range, pgcm picks the time that is closest to its own clock. If the leader still
-   * refuses, pgcm retries with a later time.
+   * The leader refuses a scheduled time that is in the past according to its own clock. So pgcm must correct for clock
+   * skew. pgcm reads the leader's clock from the HTTP Date header, which has only whole seconds. For example, 12:00:05
+   * can mean any time from 12:00:05.000 to 12:00:05.999. From this range, pgcm picks the time that is closest to its
+   * own clock. If the leader still refuses, pgcm retries with a later time.
    */
   async #schedule(leader: string, candidate: string): Promise<void> {
     // pgcm completes a request that it has begun, even if the caller gives up.
@@ -149,7 +149,8 @@ export class Switchovers {
     const began = monotonic();
     while (!signal.aborted && monotonic() - began < DECISION_TIMEOUT) {
       // The order matters: first check whether the request is pending, then whether the leader is still the primary.
-      // In the reverse order, a switchover that runs between the two checks would look like a dropped request.
+      // In the reverse order, a switchover could complete between the two checks. pgcm would see the old primary, then
+      // no request, and would wrongly conclude that Patroni had dropped the request.
       const isPending = await this.#isPending(leader, signal).catch(() => true);
       const news = await this.#parts.members.ask(leader, signal);
       // A missing answer proves nothing: the host might just be busy.
@@ -166,9 +167,9 @@ export class Switchovers {
   /**
    * Waits until the cluster has a primary and no switchover is pending.
    *
-   * pgcm never deletes a scheduled switchover. Patroni would accept the deletion even just before stopping the primary.
+   * pgcm never deletes a scheduled switchover, because Patroni accepts a deletion even when it is too late to cancel.
    * The switchover would then look cancelled, but the primary would still stop. So this call waits until Patroni has
-   * either run or dropped the switchover. The wait is short.
+   * either run or dropped the switchover.
    * @throws PgcmError with the code `conflict` if Patroni has not decided in time
    */
   async untilDecided(signal: AbortSignal): Promise<void> {
@@ -191,8 +192,8 @@ export class Switchovers {
   }
 
   /**
-   * Whether Patroni has a request to replace `primary` that is due within a minute. pgcm asks the Patroni on `primary`,
-   * because a new request appears there first.
+   * Whether a switchover away from `primary` is due within a minute. pgcm asks the Patroni on `primary`, because a
+   * new request appears there first.
    */
   async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {
     const { rest, members } = this.#parts;

@@ -10,7 +10,7 @@ import type { Cluster, MemberStatus, Settings } from './answers.js';
 export type MemberAnswer = { readonly began: Milliseconds } & (
   | {
       readonly kind: 'answered';
-      /** Whether the member holds the leader lock. If the member cannot renew the lock, the lock expires. */
+      /** Whether the member holds Patroni's leader lock, which allows it to be the primary. */
       readonly leads: boolean;
       readonly status: MemberStatus;
     }
@@ -50,8 +50,8 @@ export function topologyOf({ cluster, settings, news }: PatroniState): Topology 
 }
 
 /**
- * Whether the member accepts writes. The status that Patroni reports is enough to decide this, for two reasons:
- * - Patroni sets the state to `stopping` before PostgreSQL stops.
+ * Whether the member accepts writes. pgcm trusts Patroni's status here, even during a shutdown or a promotion:
+ * - Patroni changes the state from `running` to `stopping` before PostgreSQL stops.
  * - During a promotion, Patroni reports the role `replica` until the promotion is complete.
  */
 export function isPrimary(news: MemberAnswer | undefined): boolean {

@@ -84,8 +84,8 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
 /**
  * The etcd client for the code in src/etcd/stores/. In this file, a "member" is an etcd server. Every call has a
  * deadline. If a member does not answer, the client tries another member. However, a write that is not safe to retry is
- * sent only once, and fails with `in-doubt` if no answer arrives. Calls throw PgcmError with the code `unavailable`,
- * `timed-out`, `aborted` or `in-doubt`.
+ * sent only once. Calls throw PgcmError with the code `unavailable`, `timed-out`, `aborted` or `in-doubt`. The code
+ * `in-doubt` means that a write got no answer, so etcd may or may not have applied it.
  */
 export class Etcd {
   readonly timeout: Milliseconds;
@@ -116,7 +116,7 @@ export class Etcd {
 
   /**
    * Like `read`, but batches simultaneous reads into one etcd call.
-   * @param timeout how long this caller waits; the combined call always uses `this.timeout`
+   * `timeout` only limits how long this caller waits. The batched etcd call always uses `this.timeout`.
    */
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
     return runWithDeadline(`${this.name}: ${whatIsRead(range)}`, timeout, signal, () =>
@@ -167,7 +167,7 @@ export class Etcd {
 
   /**
    * Creates a lease. This client chooses the id, so that the call can be retried if its answer is lost.
-   * @param ttl in seconds; etcd may grant a different TTL
+   * `ttl` is the requested TTL in seconds. etcd may grant a different TTL.
    */
   async grantLease(ttl: number, signal: AbortSignal): Promise<{ id: LeaseId; ttl: number }> {
     const id = (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
@@ -248,8 +248,8 @@ export class Etcd {
 
   /**
    * Discovers new etcd members, and then chooses the member for the next calls. The member on this host is the best
-   * choice. The member on the host of the PostgreSQL primary is the last choice. If that host fails, its etcd member is
-   * lost just when pgcm needs etcd for the failover.
+   * choice. The member on the host of the PostgreSQL primary is the last choice, because a failure of that host would
+   * take the member down just when pgcm needs etcd for the failover.
    */
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
     await this.#members.update(signal, async (member, limits) => {
@@ -267,8 +267,8 @@ export class Etcd {
   async moveLeader(signal: AbortSignal): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
-    // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: it would treat
-    // the answer as proof that etcd works.
+    // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: that method
+    // records every answer in `heardAt`, which would wrongly suggest that etcd works.
     return moveLeader(current, { signal, timeout: this.timeout });
   }
 
@@ -370,8 +370,8 @@ function failedWith(error: unknown, text: string): boolean {
 }
 
 /**
- * Before `txn()` writes, it may read a key to test that the etcd member answers. This function chooses that key. It
- * takes a key from the transaction, because the etcd user might not have access to other keys.
+ * Before `txn()` writes, it may read a key to test that the etcd member answers. This function chooses the key from
+ * those in the transaction, because pgcm might not have permission to read other keys.
  */
 function keyOf({ compare, then }: Txn): string {
   const operation = then[0];

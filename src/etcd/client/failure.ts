@@ -23,7 +23,7 @@ export class MemberFailure extends Error {
 }
 
 /**
- * Matches etcd's errors for an invalid or missing login token. These errors have three causes:
+ * Matches etcd's errors for an invalid or missing login token. Any of these can cause such an error:
  * - The token has expired.
  * - etcd was restarted.
  * - Authentication was just enabled in etcd.
@@ -33,7 +33,10 @@ const BAD_TOKEN = /invalid auth token|user name is empty|revision of auth store 
 /** gRPC uses these messages for calls that it did not send. */
 const NOT_SENT = /^(No connection established|Channel closed before call started|Name resolution failed)/;
 
-/** A learner (a new etcd member that cannot vote yet) refuses calls. Another member can execute the call. */
+/**
+ * Matches the error with which a learner (a new etcd member that cannot vote yet) refuses a call. This error counts as
+ * `not-sent`, so that the client tries another member.
+ */
 const LEARNER = /not supported for learner/;
 
 /** Converts a gRPC error to a MemberFailure. */
@@ -54,7 +57,8 @@ function kindOf({ code, details }: grpc.ServiceError): FailureKind {
     case grpc.status.UNAVAILABLE:
       return NOT_SENT.test(details) ? 'not-sent' : 'no-answer';
     case grpc.status.RESOURCE_EXHAUSTED:
-      // gRPC also uses this code for an answer that is too large. In that case, etcd has executed the request.
+      // If this error comes from etcd, etcd has refused the request. But gRPC reports the same code if etcd's answer is
+      // too large. In that case, etcd has executed the request, and only the answer is lost.
       return details.startsWith('etcdserver:') ? 'refused' : 'no-answer';
     case grpc.status.OK:
     case grpc.status.CANCELLED:

@@ -23,8 +23,8 @@ export type GuardedOutcome =
  * - If a frozen etcd member forwards a write late, that write cannot overwrite a newer value.
  *
  * If another process has changed the key, etcd rejects the write. This class then reads the key's new revision and
- * retries, so the other process's change is overwritten. If nobody else has changed the key, a write takes one round
- * trip.
+ * retries. So this class does not protect the changes of other processes: the retry overwrites them. If nobody else has
+ * changed the key, a write takes one round trip.
  *
  * The caller must not run two writes concurrently.
  */
@@ -52,7 +52,7 @@ export class GuardedKey {
 
   /**
    * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`. The write may have been applied despite
-   * the error. If so, the next write notices that the revision has changed.
+   * the error. In that case, the next write finds `known` out of date, reads the key again, and retries.
    */
   async put(
     { value, lease, guard = [], also = [] }: GuardedWrite,
@@ -86,8 +86,10 @@ export class GuardedKey {
         return { kind: 'done', revision };
       }
       const kv = await this.read(signal);
-      // The transaction failed for one of three reasons: etcd had already applied an earlier attempt (return 'done'), a
-      // condition in `guard` was false (return 'guarded'), or somebody else wrote the key (retry).
+      // The transaction failed for one of three reasons:
+      // - etcd had already applied an earlier attempt of this write. Return 'done'.
+      // - A condition in `guard` was false. Return 'guarded'.
+      // - Somebody else wrote the key. Retry.
       const now = this.#known;
       if (now !== before && isDone(kv)) return { kind: 'done', revision: kv?.modRevision ?? revision };
       if (now === before) return { kind: 'guarded' };

@@ -1,7 +1,7 @@
 import type { ICompare, IKeyValue, IRequestOp, ITxnRequest } from 'etcd3/lib/rpc.js';
 import type { Revision } from '../../domain/route.js';
 
-/** A key in etcd. Its revisions and the id of its lease are 64-bit integers, so they are bigints. */
+/** A key in etcd. Revisions and lease IDs have the type bigint, because etcd uses 64-bit integers for them. */
 export interface KeyValue {
   /** The name of the key, without the `etcd-namespace` prefix. */
   readonly key: string;
@@ -14,7 +14,7 @@ export interface KeyValue {
   readonly lease: bigint;
 }
 
-/** One key, or all keys with this prefix. With keysOnly, a read does not return values. */
+/** Selects one key, or all keys that begin with `prefix`. With `keysOnly`, a read does not return values. */
 export type Range = { readonly key: string } | { readonly prefix: string; readonly keysOnly?: boolean };
 
 export type Compare =

@@ -32,7 +32,7 @@ export async function moveLeader(member: Member, limits: Limits): Promise<string
   if (leader !== header.member_id) return undefined;
   const { members } = await new ClusterClient(caller).memberList({});
   for (const { ID, name } of members) {
-    // A member without a name has never started.
+    // An empty name means that the member has never started, so it cannot become the leader.
     if (ID === leader || name === '') continue;
     try {
       await maintenance.moveLeader({ targetID: ID });

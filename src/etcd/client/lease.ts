@@ -15,10 +15,10 @@ const USABLE_FRACTION = 0.9;
 
 /**
  * An etcd lease that is renewed until it is released. If renewals keep failing, the signal `lost` is aborted before the
- * lease can expire in etcd. To guarantee this, the class runs its own countdown after each successful renewal. It
- * counts from the moment when the request was sent, not from the answer. As a safety margin, the countdown lasts only
- * 90% of the TTL. Times are measured on the monotonic clock. If somebody revokes the lease in etcd, `lost` is aborted
- * at the next renewal.
+ * lease can expire in etcd. To guarantee this, the class runs its own countdown after each successful renewal. The
+ * countdown starts at the time when the renewal request was sent, so it never starts later than etcd's countdown. As a
+ * safety margin, it lasts only 90% of the TTL. Times are measured on the monotonic clock. If somebody revokes the lease
+ * in etcd, `lost` is aborted at the next renewal.
  */
 export class Lease {
   readonly id: LeaseId;
@@ -53,9 +53,9 @@ export class Lease {
   }
 
   /**
-   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. A timer checks
-   * whether the lease has expired, but can fire late if this process was frozen or busy. So this getter checks too. Do
-   * not rely on a saved signal: read `lease.lost` before each action that needs the lease.
+   * This signal is aborted with a `lock-lost` error as soon as the lease can no longer be relied on. Normally a timer
+   * aborts the signal. The timer can fire late if this process was frozen or busy, so this getter also checks the time.
+   * Read `lease.lost` before each action that needs the lease. A signal kept in a variable would skip this check.
    */
   get lost(): AbortSignal {
     this.check();

@@ -51,11 +51,11 @@ export class Member {
     this.url = endpoint.url;
     this.#endpoint = endpoint;
     this.#options = options;
-    // Remove the listener limit. Every call adds a listener to this signal, and Node.js would warn above ten.
+    // Every call adds a listener to this signal. Turn off the warning that Node.js prints for more than ten listeners.
     setMaxListeners(0, this.#closed.signal);
   }
 
-  /** Returns a Caller that applies `limits` to every call. If a call fails, it rejects with a MemberFailure. */
+  /** Returns a Caller that applies `limits` to every call. A failed call rejects with a MemberFailure. */
   within(limits: Limits): Caller {
     return {
       callOptionsFactory: undefined,
@@ -116,13 +116,13 @@ export class Member {
       if (!(error instanceof MemberFailure)) throw error;
       // If someone turns on authentication after we have connected, we have no token yet. etcd then takes the user name
       // from the client certificate. If that user lacks the rights for the call, etcd reports "permission denied"
-      // instead of a missing token.
+      // and does not mention the token. So in this case too, log in and retry.
       const noToken = this.#options.auth !== undefined && metadata.get('token').length === 0;
       const denied = noToken && error.message.includes('permission denied');
       if (error.kind !== 'bad-token' && !denied) throw error;
       if (this.#options.auth === undefined) {
-        // etcd refuses a call that arrives while an administrator changes etcd's users. The client certificate is still
-        // valid, so retry the call.
+        // No etcd-user is set, so etcd identifies us by the client certificate. The error below only means that an
+        // administrator changed etcd's users during the call. The certificate is still valid, so retry the call.
         if (error.message.includes('revision of auth store is old')) return await call(metadata);
         throw new MemberFailure(
           'refused',

@@ -62,7 +62,7 @@ export class Members {
    * Adds new members from etcd's member list. Reads this list at most once a minute.
    *
    * pgcm ignores the list if it lacks the URL that pgcm is connected to. In that case, pgcm probably reaches etcd
-   * through a proxy or another network, so the listed URLs would be unreachable.
+   * through an etcd proxy or from another network, and could not connect to the listed URLs.
    */
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     const current = this.#current;

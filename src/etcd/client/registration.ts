@@ -113,7 +113,7 @@ export class LeasedRegistration<T> implements Registration<T> {
     );
     await this.#write(lease, own, stop.signal);
     for (const end of [signal, lost]) end.removeEventListener('abort', onEnd);
-    // The watch fails if the etcd client was closed. Ignore that error: #release() checks for a closed client itself.
+    // The watch fails if the etcd client was closed. Ignore that error: #release() and run() both check for this case.
     await following.catch(() => undefined);
     if (!lost.aborted) await this.#release(lease);
   }
@@ -131,8 +131,9 @@ export class LeasedRegistration<T> implements Registration<T> {
         const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
-        // put() returns 'guarded' if etcd rejected the write, but the key looks unchanged. Here, this happens only if
-        // another process created the key just before our write, and deleted it right afterwards. So retry.
+        // The write is a compare-and-swap. 'guarded' means that etcd rejected it, although put() then found the key
+        // unchanged. The only possible cause here: another process created the key just before our write, and deleted
+        // the key right afterwards. That conflict is over, so retry.
         if (outcome.kind === 'guarded') continue;
         if (!own.isWritten) this.#log.info(events.etcdRegistered, { lease: lease.id.toString(16) });
         own.wrote(wanted, outcome.revision);

@@ -21,7 +21,7 @@ const serviceClients = loadServices();
 function loadServices(): Readonly<Record<string, ServiceClient>> {
   const file = createRequire(import.meta.url).resolve('etcd3/proto/rpc.proto');
   const loaded = grpc.loadPackageDefinition(
-    // The types of etcd3 expect int64 values as strings, and field names spelled as in the .proto file.
+    // Match the TypeScript types of etcd3: int64 values are strings, and fields keep their names from the .proto file.
     loadSync(file, { keepCase: true, longs: String, enums: String, defaults: true, oneofs: true }),
   );
   return loaded['etcdserverpb'] as unknown as Readonly<Record<string, ServiceClient>>;
@@ -50,8 +50,8 @@ export function channelOptions({ keepAliveTime, keepAliveTimeout }: KeepAlive): 
   return {
     'grpc.keepalive_time_ms': Math.max(keepAliveTime, SHORTEST_KEEP_ALIVE),
     'grpc.keepalive_timeout_ms': keepAliveTimeout,
-    // Give each channel its own connection. Otherwise a new channel could reuse an old connection attempt that still
-    // hangs because the host was down.
+    // Give each channel its own connection. An attempt to connect to a host that is down can hang, even after the host
+    // is back. If connections were shared, a new channel could get stuck on that old attempt.
     'grpc.use_local_subchannel_pool': 1,
     // Reconnect quickly. By default, gRPC waits up to two minutes between attempts.
     'grpc.initial_reconnect_backoff_ms': 100,

@@ -176,8 +176,8 @@ function canceled(member: Member, { compact_revision, cancel_reason }: IWatchRes
       `etcd has already compacted its history before revision ${compact_revision}`,
     );
   }
-  // etcd also cancels a watch when the auth token has expired. pgcm replaces an expired token the next time it reads a
-  // key.
+  // The reason may be an expired auth token. That needs no handling here, because pgcm gets a new token the next time
+  // it reads a key.
   const reason = cancel_reason === '' ? 'etcd gave no reason' : cancel_reason;
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
 }

@@ -22,11 +22,13 @@ export class View {
   /**
    * Replaces all keys with the result of a linearizable read.
    *
-   * @param revision the revision of the read
-   * @param before the revision that this view had when the read began
-   * @param written the revision of the last write that etcd had confirmed before the read began
-   * @returns `stale` if the read was ignored, because the watch has already delivered a newer state. Returns `restored`
-   * if etcd was restored from a backup or recreated. In that case the read wins, even with a lower revision.
+   * There are two special results:
+   * - `stale`: the read was ignored, because the watch has already delivered a newer state.
+   * - `restored`: etcd was restored from a backup or recreated. The read is applied, even if its revision is lower.
+   *
+   * @param revision - The revision of the read.
+   * @param before - The revision that this view had when the read began.
+   * @param written - The revision of the last write that the caller completed before the read began.
    */
   replace(
     keys: readonly KeyValue[],
@@ -45,13 +47,16 @@ export class View {
   }
 
   /**
-   * Detects that etcd was restored from a backup. This view has seen every change up to revision `before`. So a key
-   * that was last changed at or before that revision must be the same in the read and in this view. If it differs, etcd
-   * was restored. This check works even if new writes since the restore have raised etcd's revision above `before`.
+   * Detects that etcd was restored from a backup. This view has seen every change up to revision `before`. So if the
+   * read returns a key with a `modRevision` of at most `before`, this view must already have that version of the key.
+   * If the view lacks that version, etcd was restored.
+   *
+   * This check works even if new writes since the restore have raised etcd's revision above `before`.
    * Comparing cluster IDs would not work, because a restore can keep the ID.
    */
   #contradicts(keys: readonly KeyValue[], before: Revision): boolean {
-    // Skip the check if the watch has updated this view during the read. A difference would then prove nothing.
+    // If the watch has updated this view during the read, the view may be newer than the read. The two can then differ
+    // without a restore, so skip the check.
     if (this.#asOf !== before) return false;
     return keys.some((kv) => kv.modRevision <= before && !this.#has(kv));
   }
@@ -63,8 +68,8 @@ export class View {
 
   /** Applies the changes that are newer than this view. @returns whether there were any */
   apply(changes: readonly Change[]): boolean {
-    // Compare with the value that `#asOf` had before the loop. All changes of a transaction share one revision, so
-    // comparing with the updated value would skip all but the first change.
+    // Save `#asOf`, because the loop advances it. All changes of a transaction share one revision. If the loop compared
+    // each change with `#asOf` itself, it would apply only the first change of a transaction.
     const known = this.#asOf;
     let changed = false;
     for (const change of changes) {

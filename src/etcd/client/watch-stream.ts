@@ -26,8 +26,9 @@ export interface WatchStream {
  * The watch ends when the etcd member has no leader, or stops answering heartbeats (etcd's progress requests).
  * Heartbeats are needed because a frozen member keeps its connection open.
  *
- * @param limits `limits.timeout` is how long etcd may take to confirm the watch. `limits.signal` can abort the watch at
- * any time.
+ * etcd must confirm the new watch within `limits.timeout`. The caller can abort the watch at any time with
+ * `limits.signal`.
+ *
  * @returns the watch, after etcd has confirmed it
  * @throws MemberFailure
  */
@@ -89,7 +90,7 @@ export async function openWatch(
 
 function whyBehind(revision: Revision, from: Revision): string {
   return (
-    `this member is at revision ${revision}, but pgcm has already read revision ${from - 1n}: ` +
+    `this etcd member is at revision ${revision}, but pgcm has already read revision ${from - 1n}: ` +
     'etcd was restored from a backup, or this member lags behind'
   );
 }

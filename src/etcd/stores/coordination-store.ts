@@ -29,7 +29,7 @@ export const listedMember = new JsonRecord<ListedMember>(
   4_096,
   object({
     name: name('The name of the member.'),
-    host: id('A random ID that identifies the host, even if another host has the same member-name.'),
+    host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
     address: z
       .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
       .meta({ description: 'The IP address of the host.' }),
@@ -45,7 +45,7 @@ export const memberReport = new JsonRecord<MemberReport>(
     name: name('The name of the member.'),
     state: text(64, 'The state of PostgreSQL on the member.'),
     primary_of: count(
-      'The timeline on which the member is the primary. It is 0 if the member is not a primary, or if its disk hangs.',
+      'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
     ),
     streams: flag('Whether the member is a standby that receives WAL.'),
     record: count('The timeline in the newest entitlement record that the member has seen.'),
@@ -86,7 +86,7 @@ const folder = {
   maintenance: `${keys.coordination}maintenance`,
 } as const;
 
-/** How long etcd keeps the last status report of a dead member. A failover does not wait for it to expire. */
+/** How long etcd keeps the last status report of a dead member. This time does not delay a failover. */
 const REPORT_TTL: Milliseconds = 10_000;
 
 export class EtcdCoordinationStore implements CoordinationStore {
@@ -122,7 +122,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
         throw new PgcmError(
           'conflict',
           `the cluster already has a member named ${member.name}, at ${known.address}. Change member-name on ` +
-            'one of the two hosts. If this host replaces the old host, keep the name, and remove the old member: ' +
+            'one of the two hosts. If this host replaces the old host, keep the name and delete the old entry instead: ' +
             `etcdctl del ${key}`,
         );
       }

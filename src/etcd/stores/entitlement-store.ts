@@ -23,8 +23,8 @@ const timeline = (description: string): z.ZodNumber =>
 const json = z.object({
   system: decimal('The system identifier of PostgreSQL.'),
   counter: count('A number that increases each time this record is written.'),
-  primary: z.string().regex(MEMBER_NAME).meta({ description: 'The last confirmed primary.' }),
-  timeline: timeline('The timeline of that primary.'),
+  primary: z.string().regex(MEMBER_NAME).meta({ description: 'The last member that completed a promotion.' }),
+  timeline: timeline('The timeline of `primary`.'),
   claimant: z
     .string()
     .regex(new RegExp(`^$|${MEMBER_NAME.source}`))

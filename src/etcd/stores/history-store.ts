@@ -78,8 +78,8 @@ export const switchoverReport = new JsonRecord(
 );
 
 /**
- * How many reports are kept. `add` also deletes up to this many old reports in one transaction. So the number must
- * stay below 128, etcd's limit for the operations in a transaction.
+ * How many reports are kept. It must stay below 128: etcd allows at most 128 operations in a transaction, and `add`
+ * uses a single transaction to write one report and to delete up to MAX_REPORTS old ones.
  */
 const MAX_REPORTS = 100;
 
@@ -123,8 +123,8 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   async since(after: Revision | undefined, signal: AbortSignal): Promise<HistoryUpdate> {
     const { kvs, revision } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const newest = newestFirst(kvs);
-    // Return only the newest report if `after` is undefined, or if etcd's revision has gone backwards (after a restore
-    // from a backup).
+    // `after` may be undefined, or a restore from a backup may have set etcd's revision back to a value below `after`.
+    // In both cases, return only the newest report.
     const isAfter = after !== undefined && revision >= after;
     const wanted = isAfter ? newest.filter((kv) => kv.createRevision > after) : newest.slice(0, 1);
     const reader = new RecordReader(switchoverReport, keys.history);

@@ -24,7 +24,7 @@ export class JsonRecord<T, Json = unknown> {
   }
 
   /**
-   * @param where the etcd key to name in error messages
+   * @param where - The etcd key of the value. Used in error messages.
    * @throws PgcmError `invalid-answer`, with a message that lists the invalid fields
    */
   parse(value: Buffer, where: string): T {

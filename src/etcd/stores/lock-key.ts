@@ -7,7 +7,8 @@ import { count, id, JsonRecord, object, text } from './json-record.js';
 
 /**
  * Returns the etcd key that a process writes to request the failover lock: `<masterKey>/<lease ID in hexadecimal>`. The
- * lock allows only one switchover at a time. The process that wrote the oldest key holds the lock.
+ * lock allows only one switchover at a time. If several processes have written such a key, the process with the oldest
+ * key holds the lock.
  *
  * The key format comes from etcd's Go package `concurrency`. pgcm's predecessor, pgsql-cluster-manager, uses that
  * package to take the same lock.
@@ -35,7 +36,7 @@ export const lockHolder = new JsonRecord(
     id: id('The id of the switchover.'),
     host: text(256, 'The host on which the command runs.'),
     pid: count('The process id of the command.'),
-    since: text(64, 'When the command requested the lock (RFC 3339).'),
+    since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
   }),
 );
 
@@ -55,8 +56,8 @@ export function parseHolder(value: Buffer): LockHolder | undefined {
 const UNKNOWN_HOLDER = 'an unknown process, probably pgsql-cluster-manager';
 
 /**
- * Describes the lock holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the lock's
- * revision, because a caller who knows both could impersonate that switchover.
+ * Describes the lock holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the etcd
+ * revision at which the lock key was created. A caller who knew both could impersonate that switchover.
  */
 export function describeHolder(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
@@ -65,7 +66,7 @@ export function describeHolder(owner: KeyValue): string {
 }
 
 /**
- * Describes the lock holder. Unlike `describeHolder`, it includes the switchover's id and the lock's revision. It also
+ * Describes the lock holder. Unlike `describeHolder`, it includes the switchover's id and the key's revision. It also
  * includes the etcd key, so that an administrator can inspect the key.
  */
 export function describeOwner(owner: KeyValue): string {

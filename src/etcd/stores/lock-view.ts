@@ -11,7 +11,10 @@ import { describeHolder, lockPrefix, ownerOf, parseHolder } from './lock-key.js'
 
 const LEASE_POLL_INTERVAL: Milliseconds = 250;
 
-/** The tolerance for comparing expiry times, because etcd rounds the remaining TTL of a lease to whole seconds. */
+/**
+ * etcd rounds the remaining TTL of a lease to whole seconds. So a lease counts as renewed only if its expiry time moves
+ * by more than this tolerance.
+ */
 const TTL_TOLERANCE: Milliseconds = 1_100;
 
 export type LockViewCalls = Pick<Etcd, 'name' | 'get' | 'getPrefix' | 'leaseTimeToLive' | 'repeatableTxn'>;

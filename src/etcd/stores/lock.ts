@@ -57,8 +57,8 @@ export class EtcdFailoverLock implements FailoverLock {
 
   async #acquireWith(lease: Lease, holder: LockHolder, signal: AbortSignal): Promise<HeldLock> {
     const key = lockKey(this.#masterKey, lease.id);
-    // repeatableTxn tries again if etcd's answer is lost. If `compare` then fails, an earlier attempt has already
-    // written our key. Either way the key is written, so ignore the result.
+    // Write our key if it does not exist yet. repeatableTxn tries again if etcd's answer is lost, so the key may exist
+    // from an earlier attempt. The key exists afterwards in both cases, so ignore the result.
     await this.#etcd.repeatableTxn(
       {
         compare: [{ key, createRevision: 0n }],
@@ -159,8 +159,8 @@ function lostError(lease: Lease): PgcmError {
  */
 export class EtcdHeldLock implements HeldLock {
   /**
-   * Our lock key in etcd. Some writes to etcd need the lock. They fail once this key has been deleted, even if somebody
-   * creates the key again.
+   * Our lock key in etcd. Writes that need the lock check that this key was created at `revision`. So these writes fail
+   * once the key has been deleted, even if somebody creates it again.
    */
   readonly key: string;
   readonly revision: Revision;
@@ -205,8 +205,8 @@ export class EtcdHeldLock implements HeldLock {
   }
 
   /**
-   * A signal that is aborted when the lock is lost. This getter also checks whether the lease has expired (see
-   * Lease.lost). So call the getter again before each action that needs the lock.
+   * A signal that is aborted when the lock is lost. Call this getter before each action that needs the lock, because it
+   * checks at once whether the lease has expired. A saved signal relies on a timer that can fire late (see Lease.lost).
    */
   get lost(): AbortSignal {
     this.#lease.check();

@@ -22,13 +22,13 @@ export const pauseRequest = new JsonRecord(
     phase: choice(
       ['pause', 'release', 'abort'],
       'In phase `pause`, clients wait. ' +
-        'In phase `release`, they continue once PgBouncer uses the route to the new primary, or a later route. ' +
+        'In phase `release`, they continue once PgBouncer uses the new route (see the field `release`) or a later one. ' +
         'In phase `abort`, they continue without waiting for a new route.',
     ),
     release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
     next: revision(
-      'Lets clients continue before the `release` phase, as soon as PgBouncer uses a route with this etcd revision ' +
-        'or a later one. Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
+      'An etcd revision that ends the pause early. Clients continue as soon as PgBouncer uses a route with at least ' +
+        'this revision. Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
     ).optional(),
     duration_ms: z.union([z.literal('never'), duration('')]).meta({
       description:
@@ -97,7 +97,7 @@ export class EtcdPauseRequests implements PauseRequests {
 
   /**
    * Applies `change` only while this process holds `lock`.
-   * @throws PgcmError with the code `lock-lost`. The message names the current lock holder.
+   * @throws PgcmError with the code `lock-lost` if this process has lost the lock. The message names the new holder.
    */
   async #withLock(
     lock: EtcdHeldLock,

@@ -73,7 +73,7 @@ export const proxyState = new JsonRecord(
     route: object({
       address: text(64, 'The address of the primary.'),
       revision: revision('The revision of the route in etcd.'),
-      applied_at: date('When the proxy verified that all its PgBouncers point to this address.'),
+      applied_at: date('The time at which the proxy verified that all its PgBouncers point to this address.'),
     })
       .optional()
       .meta({
@@ -113,7 +113,7 @@ export const seenProxy = new JsonRecord(
   object({
     id: id('The proxy-id.'),
     host: text(256, 'The name of the host.'),
-    since: date('When the proxy last registered.'),
+    since: date('The time at which the proxy last registered.'),
   }),
 );
 
@@ -226,7 +226,7 @@ function listingOf(reader: RecordReader<ProxyState>, kvs: readonly KeyValue[]): 
   return { proxies: values, problems };
 }
 
-/** Sorts the keys by name. A read returns them in this order, but the watch adds new keys at the end. */
+/** Sorts the keys by name. A plain read from etcd is already sorted, but `follow()` appends new keys at the end. */
 function byKey(kvs: readonly KeyValue[]): readonly KeyValue[] {
   return [...kvs].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
 }

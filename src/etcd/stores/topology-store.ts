@@ -50,7 +50,7 @@ export const topology = new JsonRecord(
       primary: object({
         state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
         name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),
-        since: date('When the field `state` got its current value.'),
+        since: date('The time at which the field `state` last changed.'),
       }).meta({ description: 'The primary.' }),
       replaced_within_ms: duration(
         'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
@@ -61,7 +61,7 @@ export const topology = new JsonRecord(
 );
 
 export interface TopologyStoreOptions extends ReadOptions {
-  /** The key for the primary's address, as set by the option etcd-postgres-master-key. It has no namespace prefix. */
+  /** The key that holds the primary's address (option etcd-postgres-master-key), without the etcd-namespace prefix. */
   readonly routeKey: string;
 }
 
@@ -120,8 +120,8 @@ export class EtcdTopologyStore implements TopologyStore {
     for (let known = this.#known; ; known = undefined) {
       const before = known ?? (await this.#load(signal));
       const why = refusalToPublish(next, before.topology);
-      // Reread the key before refusing. The cached topology may be stale. For example, an administrator may have
-      // deleted the key because the old topology blocked this write.
+      // Reread the key before refusing, because the cached topology may be stale. For example, an administrator may
+      // have deleted the key to allow this write.
       if (why !== undefined && known !== undefined) continue;
       if (why !== undefined) return { kind: 'refused', why };
       const txn = this.#txn(value, before.revision, route);
@@ -148,7 +148,7 @@ export class EtcdTopologyStore implements TopologyStore {
 
   /**
    * Called when the compare-and-swap in publish() fails. Checks whether an earlier attempt at the same write has
-   * already succeeded. This can happen if etcd's response to that attempt was lost.
+   * already succeeded. If etcd's response to that attempt was lost, the retry conflicts with pgcm's own write.
    * @returns undefined if the write should be tried again
    */
   async #afterConflict(

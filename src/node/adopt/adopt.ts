@@ -32,8 +32,8 @@ export interface AdoptOptions {
   /** Returns the newest version of the entitlement record that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
-   * True if pgcm runs PostgreSQL on all members. Standbys can then stay up during `pgcm adopt`, because pgcm never
-   * promotes a standby without a valid entitlement record. A primary on another node must still be stopped.
+   * True if pgcm runs PostgreSQL on all members. In that case, standbys can stay up during `pgcm adopt`: pgcm promotes
+   * no standby while the entitlement record is lost. A primary on another node must still be stopped.
    */
   readonly isNative: boolean;
   /** If this is true, nothing is written. */
@@ -106,17 +106,17 @@ function whyNotLost(
 ): string | undefined {
   if (seen !== undefined && seen.system !== own.system) {
     return (
-      `this node has seen a record with the system identifier ${seen.system}, but the data of this node has ` +
-      `the system identifier ${own.system}. ` +
-      'If you have copied the data of another cluster to this node on purpose, delete the file `highest` in ' +
-      'agent-state-dir, and run pgcm adopt again'
+      `the data directory of this node has the system identifier ${own.system}, but the last entitlement record ` +
+      `that this node saw had ${seen.system}. ` +
+      'If you have copied the data of another cluster to this node on purpose, make this node forget that record: ' +
+      'delete the file `highest` in the folder set by the option agent-state-dir. Then run pgcm adopt again'
     );
   }
   if (reading.kind !== 'record' || reading.record.system !== own.system) return undefined;
   if (whyOlder(reading.record, seen) !== undefined) return undefined;
   return (
     'the record in etcd is still valid, so nothing was lost. The record has the same system identifier as the data of ' +
-    `this node, and this node has not seen a newer record. ${namesIn(reading.record)} may be promoted. ` +
+    `this node, and this node has not seen a newer record. These members may be promoted: ${namesIn(reading.record)}. ` +
     `${reading.record.primary} was the last primary`
   );
 }
@@ -198,8 +198,8 @@ async function checkDown(
 /**
  * A record has a version number (`counter`), and stores the highest timeline ID reserved so far (`highest`). A member
  * ignores a record if it has already seen a higher value in either field. A member that is down may have seen higher
- * values than this node has. So the new record adds these safety margins to the values that this node knows. The
- * timeline margin also keeps a timeline ID from being used twice.
+ * values than this node has, and would then ignore the new record. To prevent that, pgcm adds the margins below to the
+ * values that this node knows. TIMELINES_AHEAD also skips timeline IDs that such a member may already have used.
  */
 const TIMELINES_AHEAD = 16;
 const COUNTERS_AHEAD = 1_000;

@@ -22,7 +22,7 @@ export function kindOfPause(reason: PauseReason): PauseKind {
 
 export interface ActivePause {
   readonly reason: PauseReason;
-  /** When the pause ends, on the monotonic clock. It is Infinity if the pause has no time limit. */
+  /** The time at which the pause ends, on the monotonic clock. It is Infinity if the pause has no time limit. */
   readonly endsAt: Milliseconds;
   /**
    * A strict pause waits for open transactions, and pauses either all PgBouncers or none.

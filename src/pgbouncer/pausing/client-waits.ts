@@ -26,8 +26,8 @@ export class ClientWaits {
   }
 
   /**
-   * Call this when the pause ends. If clients were waiting at the last `record` call, the time since then is added to
-   * their wait.
+   * Call this when the pause ends. It assumes that clients who were waiting at the last `record` call have kept waiting
+   * until now, and updates the longest wait.
    */
   end(): void {
     for (const { clientsWaiting, longestWait, at } of this.#samples.values()) {

@@ -47,7 +47,7 @@ export async function waitUntilLeadingTo(
     if (obstacle === undefined) return;
     if (monotonic() >= deadline) throw refusal(destination, timeout, obstacle);
     if ((await sleep(CHECK_INTERVAL, signal)) === 'aborted')
-      throw new PgcmError('aborted', `the wait for PgBouncer before RESUME was interrupted: ${obstacle}`);
+      throw new PgcmError('aborted', `pgcm was interrupted while waiting to send RESUME: ${obstacle}`);
   }
 }
 

@@ -13,7 +13,7 @@ export interface InspectedBouncer {
 /** Selects the databases that a pause affects. */
 export type HeldDatabases = (databases: readonly BouncerDatabase[]) => PauseScope;
 
-/** query_wait_timeout should be a plain number of seconds. Any other value is reported as unknown. */
+/** The expected format of PgBouncer's query_wait_timeout. If the value does not match, the timeout is unknown. */
 const SECONDS = /^\d{1,9}(\.\d+)?$/;
 
 /**

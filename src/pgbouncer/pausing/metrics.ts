@@ -12,7 +12,7 @@ export function pauseMetrics(
     gaugeBy(
       'reason',
       'pgcm_pause_active',
-      'Whether clients are paused, by reason: request (a switchover), api (a call to the failover API) or hold (the primary is lost).',
+      'Whether clients are paused. The label gives the reason: "request" (a switchover), "api" (a call to the failover API) or "hold" (the primary is lost).',
       () => pauseKinds.map((reason) => [reason, reasons().includes(reason)]),
     ),
     gauge(
@@ -30,11 +30,11 @@ export function pauseMetrics(
       'The longest wait of a client in the current or most recent pause.',
       () => pauses.status.value.longestWait / 1_000,
     ),
-    counterBy('reason', 'pgcm_pauses_total', 'Pauses that took effect, by reason.', () => pauses.begun),
+    counterBy('reason', 'pgcm_pauses_total', 'How often clients were paused, by reason.', () => pauses.begun),
     counterBy(
       'reason',
       'pgcm_pauses_expired_total',
-      'Pauses that ended only because their time limit had passed, by reason.',
+      'Number of pauses that timed out. The label says why the clients were paused.',
       () => pauses.expired,
     ),
   ];

@@ -19,7 +19,7 @@ export interface PauseLimits {
    * transactions to finish.
    */
   readonly timeout: Milliseconds | 'none';
-  /** When the pause ends, on the monotonic clock. */
+  /** The time at which the pause ends, on the monotonic clock. */
   readonly endsAt: Milliseconds;
 }
 
@@ -97,7 +97,7 @@ export class PauseExecutor {
       await note(bouncer, on);
       // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. Clients
       // must not wait beyond `endsAt`, so PAUSE must time out by then.
-      // The timeout message below mentions open transactions, because they are the usual cause. But PAUSE also times
+      // PAUSE usually times out because of open transactions, so the error message mentions them. But PAUSE also times
       // out if PgBouncer hangs.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
@@ -137,11 +137,11 @@ export class PauseExecutor {
 
   /**
    * Resumes every PgBouncer. Sends RESUME first, because clients are waiting. Then shortens server_login_retry, so that
-   * PgBouncer quickly retries a failed login to the new primary. This order is safe, because the shorter delay also
-   * applies to a login that has already failed.
+   * PgBouncer quickly retries a failed login to the new primary. A login may fail between these two steps. That does no
+   * harm, because PgBouncer applies the shorter delay to that login too.
    *
-   * @param maySkip if true, this method throws only if RESUME fails on every PgBouncer. `resumeRemaining` retries the
-   * failed PgBouncers.
+   * If `maySkip` is true, one successful RESUME is enough, and `resumeRemaining` retries the failed PgBouncers later.
+   * Otherwise this method throws if any RESUME fails.
    */
   async resumeAll(maySkip: boolean, signal: AbortSignal): Promise<void> {
     const { bouncers } = this.#options;
@@ -192,7 +192,7 @@ export class PauseExecutor {
 
   /**
    * Pauses every PgBouncer that is not paused, and counts the clients that wait. Logs errors.
-   * @param isStrict whether PAUSE waits for open transactions
+   * If `isStrict` is true, PAUSE waits for open transactions.
    */
   async checkAll(isStrict: boolean, signal: AbortSignal): Promise<void> {
     await Promise.all(
@@ -226,8 +226,9 @@ export class PauseExecutor {
 
   /**
    * A restart of PgBouncer ends its pause, so this method sends PAUSE again. There are two kinds of pause:
-   * - `PAUSE <db>` pauses one database. This method resends it only if SHOW DATABASES shows that a pause has ended.
-   * - A global PAUSE pauses all databases. SHOW DATABASES does not show it, so this method resends it on every call.
+   * - `PAUSE <db>` pauses one database. It is sent again only if SHOW DATABASES shows that the pause has ended.
+   * - A global PAUSE pauses all databases. SHOW DATABASES cannot tell whether such a pause has ended, so every call of
+   *   this method sends a global PAUSE again.
    */
   async #pauseAgain(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     const { name } = bouncer;
@@ -236,8 +237,8 @@ export class PauseExecutor {
       this.#problems.settle(`pause of ${name}`);
       return;
     }
-    // This PAUSE needs no time limit. It cannot delay a RESUME, because `PauseManager` aborts `signal` before it
-    // resumes the clients.
+    // This PAUSE may wait a long time for open transactions. It still needs no time limit, because `PauseManager`
+    // cancels it through `signal` when the clients must be resumed.
     if (isStrict) await bouncer.pause(this.#scope, signal);
     else await this.#hold(bouncer, signal);
     if (running === undefined) return;
@@ -276,7 +277,8 @@ export class PauseExecutor {
   }
 
   async #restoreLoginRetry(): Promise<void> {
-    // A new pause may have begun since the timer was set. In that case, server_login_retry must stay short.
+    // A new pause may have begun since the timer was set. Keep server_login_retry short during that pause, so that
+    // PgBouncer quickly reaches the next primary.
     if (!this.#paused) await this.#loginRetry.restore(new AbortController().signal);
   }
 

@@ -46,7 +46,7 @@ export interface PauseManagerOptions {
 }
 
 export interface PauseStatus {
-  /** Why clients are currently paused. A reason is listed once its PAUSE has succeeded. */
+  /** The reasons for the current pauses. A pause is included only after its PAUSE command has succeeded. */
   readonly reasons: readonly PauseReason[];
   /** How many clients were waiting at the last check. */
   readonly clientsWaiting: number;
@@ -63,9 +63,9 @@ const API = 'api';
  */
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
- * The delay before the first check of a pause. The delay is short, so that pgcm counts the waiting clients even in a
- * short pause. Without any delay, the check could slow down other proxies on this host that are still pausing their
- * PgBouncers.
+ * The delay before the first check of a pause. If several proxies share this host, an immediate check could slow down
+ * the proxies that are still sending PAUSE. But the delay must be short, or a brief pause would end before pgcm has
+ * counted the waiting clients.
  */
 const FIRST_CHECK_DELAY: Milliseconds = 150;
 
@@ -136,7 +136,7 @@ export class PauseManager implements Service {
 
   /**
    * Begins a pause that was requested through the failover API.
-   * @param primary the address of the current primary; see the method `hold`
+   * @param primary the address of the current primary. The comment on `hold` explains how it is used.
    */
   pause({ timeout, expiry }: PauseOrder, primary: Address | undefined, signal: AbortSignal): Promise<void> {
     const endsAt = expiry === 'never' ? Number.POSITIVE_INFINITY : monotonic() + expiry;
@@ -147,8 +147,9 @@ export class PauseManager implements Service {
    * Pauses the clients for the given `reason`. If there already is a pause for the same reason, the new limits replace
    * the old ones.
    *
-   * If `limits.timeout` is 'none', the call does not wait for open transactions, and succeeds if at least one PgBouncer
-   * is paused. pgcm pauses the other PgBouncers as soon as it can reach them.
+   * If `limits.timeout` is 'none':
+   * - The call does not wait for open transactions.
+   * - The call succeeds if it can pause at least one PgBouncer. pgcm pauses the others as soon as it can reach them.
    *
    * @param primary the address of the current primary. pgcm records which databases point to this address. Later,
    *   `resume` checks that these databases have switched to the new primary.
@@ -225,8 +226,10 @@ export class PauseManager implements Service {
   }
 
   /**
-   * Shortens server_login_retry, so that PgBouncer soon tries the new address. Call this method after a RELOAD. During
-   * a pause, the method does nothing, because pgcm shortens the setting when the pause ends.
+   * Call this method after a RELOAD, which may have pointed PgBouncer to a new primary. The method shortens
+   * server_login_retry, so that a failed login to the old primary does not delay the login to the new one.
+   *
+   * During a pause, the method does nothing. The setting is then shortened later, right after the RESUME.
    */
   async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     if (!this.paused) await this.#executor.shortenAfterReload(bouncer, signal);

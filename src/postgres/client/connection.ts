@@ -20,8 +20,8 @@ export interface PostgresOptions {
 export type Row = Readonly<Record<string, unknown>>;
 
 /**
- * Returns an SQL expression for the value of a duration setting, in milliseconds. The expression does not use
- * pg_settings, because that view formats all settings and is slow.
+ * Returns an SQL expression for the value of a duration setting, in milliseconds. The expression avoids pg_settings,
+ * which is slow: that view computes a row for every setting, even if the query needs only one.
  */
 export function settingInMs(name: string): string {
   return `(extract(epoch FROM current_setting('${name}')::interval) * 1000)::float8`;
@@ -77,8 +77,8 @@ export class Connection {
   }
 
   /**
-   * Runs `work` with a time limit. After an error, this method closes the connection. If the connection stayed open,
-   * the next query could receive the late answer to the failed query.
+   * Runs `work` with a time limit. After an error, this method closes the connection. A query that has timed out may
+   * still get an answer, and the next query on the same connection could mistake that answer for its own.
    */
   async withTimeout<T>(
     signal: AbortSignal,
@@ -185,7 +185,7 @@ export function textOf(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }
 
-/** The error for a missing privilege. @param remedy how to get this privilege, such as a GRANT statement */
+/** Creates the error for a missing privilege. `remedy` says how to get the privilege, for example with GRANT. */
 export function missingRight(what: string, tried: string, remedy: string, cause?: unknown): PgcmError {
   return new PgcmError('refused', `${what}: ${tried}: ${remedy}`, { cause });
 }

@@ -24,8 +24,8 @@ const PROTOCOL_3 = 3 << 16;
 
 /**
  * Checks whether PostgreSQL is up. Like pg_isready, the probe begins a login, and disconnects after the first answer.
- * A request for a password is enough to show that the server accepts clients. See "Message Flow" and "Message Formats"
- * in PostgreSQL's manual.
+ * If the server asks for a password, the probe concludes that the server accepts clients. See "Message Flow" and
+ * "Message Formats" in PostgreSQL's manual.
  */
 export class HandshakeProbe implements PrimaryProbe {
   readonly #options: HandshakeProbeOptions;

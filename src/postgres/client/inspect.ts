@@ -51,7 +51,7 @@ const TRANSACTIONS = `
   ${OPEN_TRANSACTIONS}
   ORDER BY xact_start, pid LIMIT ${MOST_TRANSACTIONS}`;
 
-/** @param what the name of the server, for messages */
+/** The parameter `what` is the name of the server. It is used in error messages. */
 export async function inspectPostgres(
   connection: Connection,
   what: string,

@@ -60,8 +60,8 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       throw clearText(login);
     };
     // If the server asks for a clear-text password, `pg` sends it by default. The listener below prevents this. It runs
-    // before the listener of `pg`, and replaces the password with a function that throws. So a server cannot get the
-    // password by asking twice, first for a hash and then for the clear text.
+    // before the listener of `pg`, and replaces the password with a function that throws. This also works if the server
+    // has first asked for a password hash, and `pg` has therefore already cached the password.
     client.connection.on('authenticationCleartextPassword', () =>
       Object.assign(client, { password: refuse }),
     );

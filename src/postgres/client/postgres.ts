@@ -27,9 +27,9 @@ export type { PostgresOptions } from './connection.js';
 const EXTRA_TIME: Milliseconds = 3_000;
 
 /**
- * This query returns the replay lag of a standby, in bytes. To compute the lag, it needs the end of the WAL on the
- * upstream server. The walsender reports this position in its messages. The column latest_end_lsn shows the position,
- * although PostgreSQL's manual describes this column differently.
+ * This query returns the replay lag of a standby, in bytes. The lag is measured up to the end of the WAL on the
+ * upstream server. The walsender reports this position in its messages, and pg_stat_wal_receiver shows it in the column
+ * latest_end_lsn. (PostgreSQL's manual describes this column differently.)
  *
  * Until the walsender's first message arrives, latest_end_lsn is null or outdated. During that time, last_msg_send_time
  * and last_msg_receipt_time both show the start time of the walreceiver. So if these two columns are equal, the query
@@ -37,7 +37,7 @@ const EXTRA_TIME: Milliseconds = 3_000;
  *
  * If the standby already has all WAL, the first message comes only after half of wal_sender_timeout. pgcm does not wait
  * that long. If the walreceiver has been idle for a second (wait event WalReceiverMain), pgcm assumes that the standby
- * has all WAL. The query then uses flushed_lsn as the end of the WAL. During the first second, the lag is unknown.
+ * has all WAL. The query then uses flushed_lsn as the end of the WAL. Before that second is over, the lag is null.
  */
 const REPLICATION = `
   SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,
@@ -62,7 +62,10 @@ export class LocalPostgres implements Postgres {
   /** Queries run one after the other. */
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** @param onEnd called when the server has closed the connection. Usually, the server is stopping or has died */
+  /**
+   * `onEnd` is called when the server closes the connection. This usually means that the server is stopping or has
+   * died.
+   */
   constructor(options: PostgresOptions, onEnd: () => void = () => undefined) {
     this.#options = options;
     this.#onEnd = onEnd;
@@ -102,7 +105,7 @@ export class LocalPostgres implements Postgres {
       const remedy = `GRANT pg_monitor TO ${this.#options.user}, as docs/manual.md says`;
       throw missingRight(
         placeOf(this.#options),
-        'the role of pgcm is not allowed to see the WAL receiver',
+        'the database role of pgcm is not allowed to see the WAL receiver',
         remedy,
       );
     }

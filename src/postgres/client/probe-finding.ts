@@ -12,8 +12,8 @@ const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 const READ_ONLY = '25006';
 
 /**
- * Classifies an error from PostgreSQL. The SQLSTATEs above have their own results. Any other error, such as a wrong
- * password, counts as `accepts`: the server is up and handles connections.
+ * Classifies an error from PostgreSQL. The SQLSTATEs above count as `rejects` or `read-only`. Any other error, such as
+ * a wrong password, counts as `accepts`: the server is up and handles connections.
  */
 export function findingOfError(sqlState: string, message: string): ProbeFinding {
   if (ACCEPTS_NOBODY.has(sqlState)) return { kind: 'rejects', why: message };

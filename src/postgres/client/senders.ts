@@ -7,19 +7,18 @@ import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
- * is busy. The primary can need up to wal_writer_delay to flush and send the record. So pgcm waits for
- * ANSWERS_WITHIN plus wal_writer_delay.
+ * is busy. pgcm adds wal_writer_delay to this limit, because the primary may take that long to send the record.
  */
 const ANSWERS_WITHIN: Milliseconds = 1_500;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
  * If pgcm cannot force a WAL receiver to reply, it checks how long the receiver has been silent. The receiver counts as
- * stale (unresponsive) after this time, or after 75% of wal_sender_timeout if that is longer.
+ * stale (unresponsive) after MIN_SILENCE_LIMIT or 75% of wal_sender_timeout, whichever is longer.
  *
  * A healthy receiver replies sooner. By default, it reports every 10 s. It also answers the ping that the server sends
- * after half of wal_sender_timeout. pgcm allows extra time because of clock skew: it measures the silence by comparing
- * the server's clock with `reply_time`, which comes from the receiver's clock.
+ * after half of wal_sender_timeout. The limit is longer than these intervals to allow for clock skew: pgcm measures the
+ * silence with the server's clock, but `reply_time` comes from the receiver's clock.
  */
 const MIN_SILENCE_LIMIT: Milliseconds = 20_000;
 /**

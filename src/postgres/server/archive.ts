@@ -7,8 +7,8 @@ import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
 
 /**
- * The time limit for archive_command and restore_command. Without a limit, a slow archive would delay the start of
- * PostgreSQL.
+ * The time limit for archive_command and restore_command. pgcm runs these commands itself before it starts PostgreSQL,
+ * so a command that hangs would block the start.
  */
 const LIMIT: Milliseconds = 10_000;
 
@@ -22,7 +22,7 @@ export async function archiveLeftWal(options: ServerOptions, signal: AbortSignal
   const { dataDirectory } = options;
   const folder = join(dataDirectory, 'pg_wal', 'archive_status');
   const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.ready')).sort();
-  // With archive_mode = always, a standby archives these files itself.
+  // Only archive_mode = on needs this function. With archive_mode = always, a standby archives these files itself.
   if (names.length === 0 || (await settingOf(options, 'archive_mode', signal)) !== 'on') return;
   const command = await settingOf(options, 'archive_command', signal);
   if (command === '') return;
@@ -69,8 +69,8 @@ async function settingOf(options: ServerOptions, name: string, signal: AbortSign
 }
 
 /**
- * The command-line arguments for starting PostgreSQL. pgcm puts all other settings in configuration files, because a
- * setting on the command line cannot be changed while PostgreSQL runs.
+ * The command-line arguments for starting PostgreSQL. They name only the data directory and the configuration file.
+ * Other settings belong in configuration files, because a reload cannot change a setting given on the command line.
  */
 export function startArguments({ dataDirectory, configFile }: ServerOptions): readonly string[] {
   return ['-D', dataDirectory, ...(configFile === '' ? [] : ['-c', `config_file=${configFile}`])];

@@ -32,8 +32,8 @@ const COMPARED_BYTES = 8192n;
 /**
  * Checks whether the local standby has diverged from a running primary. The standby must be running.
  *
- * The walreceiver status "streaming" does not rule out divergence. A diverged standby keeps reconnecting, and shows
- * this status for a few milliseconds each time.
+ * It would not be enough to check that the walreceiver status is "streaming". A diverged standby keeps reconnecting,
+ * and shows this status for a few milliseconds each time.
  * @throws PgcmError with the code `aborted`, or `refused` (the two members belong to different clusters)
  */
 export async function compare(
@@ -117,8 +117,10 @@ function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name:
 /**
  * Two separate promotions can create two different timelines with the same number. This function checks whether that
  * has happened to this member and the primary. The two timelines usually begin at different positions, so the function
- * compares the history files of both members. A standby fetches history files from its primary, but never overwrites
- * one that it already has. So the local file still describes the local timeline.
+ * compares the history files of both members.
+ *
+ * The two files can differ even though a standby fetches history files from its primary. The standby never overwrites a
+ * history file that it already has.
  * @returns a description of the difference, or undefined if none was found
  */
 async function whyHistoriesDiffer(
@@ -130,8 +132,8 @@ async function whyHistoriesDiffer(
 ): Promise<string | undefined> {
   const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
     (error: unknown) => {
-      // `invalid-answer` means that the history file has no valid entries, so there is nothing to compare. This can be
-      // a placeholder file that pgcm wrote to reserve a timeline number (see histories.ts).
+      // `invalid-answer` means that the history file has no valid entries, so there is nothing to compare. The file may
+      // be a placeholder that pgcm wrote to reserve a timeline number (see histories.ts).
       if (hasCode(error, 'invalid-answer')) return undefined;
       throw error;
     },
@@ -184,7 +186,7 @@ async function compareWal(
 /**
  * Lists the WAL files of the primary that may contain `position`. There can be several: if a timeline begins in the
  * middle of a WAL file, PostgreSQL creates a second file for the new timeline. That file begins with a copy of the WAL
- * before the timeline switch. The last file in the list is the most complete one.
+ * before the timeline switch. The list ends with the file of the newest timeline, which is the most complete file.
  */
 export function filesWith(
   position: bigint,
@@ -226,12 +228,16 @@ async function readOwnWal(
   }
 }
 
-/** The size of a WAL record's header. The header contains a checksum and the position of the previous record. */
+/**
+ * The size of a WAL record's header. Comparing the headers is enough to tell two records apart, because a header
+ * contains the record's checksum and the position of the previous record.
+ */
 const RECORD_HEADER = 24n;
 
 /**
  * Computes from the control file where the data of a stopped PostgreSQL ends. The result is the later of two positions:
- * - The end of the header of the latest checkpoint record. On a primary that was shut down, no other record follows.
+ * - The end of the header of the latest checkpoint record. On a primary that was shut down, this checkpoint is the last
+ *   record in the WAL.
  * - The minimum recovery point. It shows how far a standby has applied WAL to its data files.
  */
 export function endOf({ recovered, checkpoint, state, ...control }: DataControlFile): DataEnd {
@@ -246,7 +252,8 @@ export function endOf({ recovered, checkpoint, state, ...control }: DataControlF
 
 /** How far this running standby has replayed WAL. */
 async function endOfStandby({ local }: ServerOptions, signal: AbortSignal): Promise<DataEnd> {
-  // Only the replication protocol reports the timeline of the last replayed record.
+  // Use a replication connection, because only its command IDENTIFY_SYSTEM reports the timeline of the last replayed
+  // record.
   return withConnection({ ...local, isReplication: true }, local.timeout, signal, async (connection) => {
     const [row] = await connection.query(
       `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position,

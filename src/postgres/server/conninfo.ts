@@ -13,7 +13,7 @@ const LIMITS = {
 
 /**
  * Returns the libpq connection string for a connection from this member to the member `to`.
- * @param more parameters to add or override, such as dbname for pg_rewind or application_name for pg_basebackup
+ * `more` adds or overrides parameters, such as dbname for pg_rewind or application_name for pg_basebackup.
  */
 export function conninfoTo(
   { member, standbyUser, standbyConninfo }: ServerOptions,
@@ -27,7 +27,7 @@ export function conninfoTo(
     application_name: member,
     ...LIMITS,
   };
-  // If a parameter is given twice, libpq uses the last value.
+  // Each part overrides the parts before it, because libpq uses the last value of a repeated parameter.
   return [format(parameters), standbyConninfo.trim(), format(more)].filter((part) => part !== '').join(' ');
 }
 

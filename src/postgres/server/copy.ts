@@ -77,7 +77,7 @@ async function checkOldData(
   await saveConfiguration(options);
 }
 
-/** Maps each --tablespace-mapping or --waldir argument of pg_basebackup to its destination folder. */
+/** Each key is a pg_basebackup argument (--tablespace-mapping or --waldir). The value is its destination folder. */
 type Places = ReadonlyMap<string, string>;
 
 async function choosePlaces(
@@ -176,7 +176,7 @@ async function checkRoom(
     'refused',
     `the data of ${from.name} needs ${gigabytes(needed)}, and this host has only ${gigabytes(free)} free ` +
       `in ${folders.map((one) => one.replace(/\.pgcm-new$/, '')).join(' and ')}. ` +
-      'Make room there. If you do not need the old data of this member, you can delete it',
+      'Make room there. You can delete the old data of this member if you no longer need that data',
   );
 }
 

@@ -62,8 +62,8 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
 
 /**
  * Writes postgresql.conf, pg_hba.conf and pg_ident.conf in the data directory. If the administrator keeps the
- * configuration elsewhere, PostgreSQL will not use these three files. In that case, this function only deletes the
- * versions that initdb has created.
+ * configuration elsewhere, PostgreSQL will not use these three files. In that case, this function writes nothing, and
+ * deletes the three default files that initdb has created.
  */
 async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');

@@ -1,6 +1,6 @@
 import type { ControlFile, TimelineSwitch } from '../../domain/postgres.js';
 
-/** What is known about the data of an old primary, and about the new primary that it should follow. */
+/** The facts that decide whether an old primary can become a standby of the new primary. */
 export interface Evidence {
   readonly control: ControlFile;
   /** The timeline history of the old primary, or undefined if its history file is missing. */
@@ -29,8 +29,8 @@ export interface UnsafeRejoin {
 }
 
 /**
- * Returns why the old primary cannot safely become a standby, or undefined if it can. It is safe only if the new
- * primary has every WAL record that the old primary wrote. That is the case if all of the following are true:
+ * Returns why the old primary cannot safely become a standby, or undefined if it can. Rejoining as a standby is safe
+ * only if the new primary has every WAL record that the old primary wrote. That requires all of the following:
  *
  * - both servers have the same system identifier;
  * - the old primary was shut down cleanly, so its last record is the checkpoint in its control file;
@@ -81,7 +81,7 @@ function differentPast(
     own.length === ofPrimary.length &&
     own.every((one, i) => one.timeline === ofPrimary[i]?.timeline && one.position === ofPrimary[i].position);
   if (same) return undefined;
-  return `the old primary's timeline ${timeline} began at another position than the new primary's timeline ${timeline}. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
+  return `timeline ${timeline} began at different WAL positions on the old and the new primary. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
 }
 
 function timelines(history: readonly TimelineSwitch[]): string {

@@ -8,8 +8,8 @@ import { ifExists } from '../../util/if-exists.js';
  */
 export async function replaceDurably(path: string, content: string): Promise<void> {
   if ((await ifExists(readFile(path, 'utf8'))) === content) {
-    // An earlier call may have written this content, and then been killed before syncFolder. Syncing again is cheap if
-    // the folder has not changed.
+    // The content is right, but may not be durable yet: an earlier process may have been killed between rename and
+    // syncFolder. So sync the folder anyway. The sync is cheap if the folder has not changed.
     return syncFolder(dirname(path));
   }
   const temporary = `${path}.pgcm-new`;

@@ -6,7 +6,7 @@ import { followSettings, setWhileRunning, writeSettings } from './settings.js';
 
 const CANNOT_CONNECT_NOW = '57P03';
 
-/** Points a running standby at another member as its source of WAL. See `Server.follow`. */
+/** Makes a running standby stream WAL from another member. See `Server.follow`. */
 export async function follow(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   const { local, dataDirectory } = options;
   const settings = followSettings(options, from);

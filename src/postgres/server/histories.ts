@@ -20,9 +20,10 @@ const WAL_PAGE_SIZE = 8_192n;
 
 /**
  * Forces the next promotion to use the given timeline number. A promotion takes the first timeline number that has no
- * history file. So this function creates a placeholder file for each lower number that has no history file. The
- * placeholders are also needed for replication: a standby asks the primary for the history file of every timeline that
- * is newer than the standby's own.
+ * history file. So this function creates a placeholder file for each lower number that has no history file.
+ *
+ * Replication also needs the placeholders. A standby asks the primary for the history file of every newer timeline, so
+ * the primary must have a file for each number.
  * @throws PgcmError `conflict` if the given timeline, or a later one, already has a history file
  */
 export async function reserveTimelines(dataDirectory: string, next: number): Promise<void> {
@@ -66,7 +67,7 @@ async function timelinesIn(folder: string): Promise<readonly number[]> {
   return names.filter((name) => /^[0-9A-F]{8}\.history$/.test(name)).map((name) => Number.parseInt(name, 16));
 }
 
-/** Whether recovery can get from the state in the control file to the given timeline, using the WAL in `folder`. */
+/** Whether recovery can reach `timeline` with the WAL in `folder`. The control file says where recovery starts. */
 async function isContinuation(
   folder: string,
   timeline: number,

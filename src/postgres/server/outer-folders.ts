@@ -55,7 +55,7 @@ export async function placeFor(location: string, old: OuterFolders): Promise<str
 
 /**
  * Deletes the content of a data directory. Also deletes its tablespaces and its WAL if they are in other folders.
- * @param keep folders that another data directory uses. They are not deleted, even if `data` links to them.
+ * @param keep - The outer folders of another data directory. They are not deleted, even if `data` links to them.
  */
 export async function deleteData(data: string, keep?: OuterFolders): Promise<void> {
   const { tablespaces, wal } = await outerFoldersOf(data);

@@ -17,7 +17,10 @@ export interface PrimaryWal {
   /** The ancestors of the current timeline, oldest first. */
   readonly history: readonly TimelineSwitch[];
   readonly flushed: bigint;
-  /** The timeline of the last checkpoint. pg_rewind works only if `checkpointTimeline` equals `timeline`. */
+  /**
+   * The timeline of the last checkpoint. After a promotion, this is still the old timeline until the next checkpoint.
+   * pg_rewind can use this primary as its source only after that checkpoint.
+   */
   readonly checkpointTimeline: number;
 }
 

@@ -107,8 +107,8 @@ export function isAlive({ pid, started }: DataProcess): boolean {
 /** Returns undefined if the process has exited. */
 function readProcess(pid: number): (DataProcess & { readonly isForked: boolean }) | undefined {
   const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  // The second field of /proc/PID/stat is the program name, in parentheses. The name can contain blanks and
-  // parentheses, too. So the third field begins after the last closing parenthesis.
+  // The second field of /proc/PID/stat is the program name, in parentheses. The name itself can contain blanks and
+  // parentheses. So skip past the last closing parenthesis before splitting. `fields[0]` is then the third field.
   const fields = stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
   const [state, flags, started] = [fields?.[0], fields?.[6], fields?.[19]];
   if (state === undefined || started === undefined || state === 'Z' || state === 'X') return undefined;
@@ -122,7 +122,10 @@ function isProgram(pid: number): boolean {
   );
 }
 
-/** Whether `folder` is the working directory of the process. PostgreSQL's processes run in the data directory. */
+/**
+ * Whether `folder` is the working directory of the process. PostgreSQL's processes use the data directory as their
+ * working directory.
+ */
 function hasCwd(pid: number, folder: string): boolean {
   return attempt(() => readlinkSync(`/proc/${pid}/cwd`)) === folder;
 }

@@ -82,7 +82,7 @@ export async function runOnData(
       signal,
       // Keep the arguments out of error messages: they contain long connection strings.
       what: `${name} for ${options.dataDirectory}`,
-      // pg_basebackup prints its progress every second, and may run for days.
+      // Allow a lot of output: pg_basebackup prints its progress every second, and may run for days.
       maxOutput: 256 * 1024 * 1024,
     });
   } catch (error) {

@@ -14,8 +14,8 @@ import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js'
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
 /**
- * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this, so an
- * earlier check would only slow the promotion down.
+ * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this. An
+ * earlier check would be useless, and its query would slow the promotion down.
  */
 const FIRST_POLL_DELAY: Milliseconds = 20;
 const POLL_INTERVAL: Milliseconds = 4;
@@ -28,8 +28,8 @@ const BLOCKER_GRACE: Milliseconds = 50;
 
 /**
  * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
- * Otherwise recovery would wait for them, for up to max_standby_streaming_delay. Sessions without an open transaction
- * cannot delay recovery. So they stay connected, and can write after the promotion.
+ * If these sessions stayed, recovery would wait for up to max_standby_streaming_delay. Sessions without an open
+ * transaction cannot delay recovery. So they stay connected, and can write after the promotion.
  */
 const END_BLOCKERS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -62,7 +62,7 @@ export async function promote(
       await connection.query('SELECT pg_promote(false)');
       await untilPromoted(connection, on);
     }
-    // The promotion has removed standby.signal. Recreate it, so that PostgreSQL never restarts as a primary by itself.
+    // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
       flushed(options, connection, timeline),
@@ -87,9 +87,9 @@ const BARRIER_POLL_INTERVAL: Milliseconds = 50;
  * - Starts the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
- * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. But commits stay
- * blocked until the checkpointer has read the new setting, and a running CHECKPOINT would delay that. So this function
- * starts the checkpoint only after it has waited for the barrier to be removed.
+ * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. Commits continue
+ * only after the checkpointer process has reloaded the setting. During a CHECKPOINT, the checkpointer is slow to
+ * reload. So this function first waits for the removal of the barrier, and then starts the checkpoint.
  */
 export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   if ((await sleep(CHECKPOINT_DELAY, signal)) === 'aborted') return;

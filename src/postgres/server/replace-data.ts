@@ -41,8 +41,8 @@ export async function replaceData(
   signal: AbortSignal,
 ): Promise<void> {
   await endOrphans(options, signal);
-  // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. If pgcm cannot create
-  // this folder, `fillInPlace` throws an error with advice.
+  // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
+  // parent folder. A failure is ignored here, because `fillInPlace` reports it later, with advice.
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
   const data = await resolved(options.dataDirectory);
   if (!(await canBuildBeside(data))) return fillInPlace(options, what, data, fill);
@@ -93,7 +93,7 @@ async function fillInPlace(
   if (entries.includes(LOST_AND_FOUND)) {
     throw new PgcmError(
       'refused',
-      `${data} is the top folder of a file system, and PostgreSQL needs a folder of its own: create a folder in it, and set postgres-data-dir to the new folder`,
+      `${data} is the top folder of a file system, and PostgreSQL needs a folder of its own: create a subfolder, and set postgres-data-dir to that subfolder`,
     );
   }
   if (entries.length > 0 && !isUseless) {

@@ -5,9 +5,9 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
  * Replaces restore_command with the shell command `false`, to speed up a promotion. During a promotion, PostgreSQL runs
  * restore_command several times, to look for later timelines. With some backup tools, each call takes one second.
  *
- * pgcm writes the replacement to postgresql.auto.conf. If the real command is in that file, this overwrites it. So pgcm
- * saves the real command in a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can put the
- * real command back, even if pgcm was killed during the promotion.
+ * pgcm writes the replacement to postgresql.auto.conf. If the real command is set in the same file, it would be lost.
+ * So pgcm keeps the real command as a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can
+ * put the real command back, even if pgcm was killed during the promotion.
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<void> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
@@ -24,7 +24,7 @@ export async function resumeRestoreCommand(connection: Connection): Promise<void
   const command = textOf((await commandOf(connection))?.['setting']);
   if (!command.startsWith(PAUSED_COMMAND)) return;
   const kept = command.slice(PAUSED_COMMAND.length);
-  // After RESET, PostgreSQL uses the command in postgresql.conf again.
+  // If `kept` is empty, the real command is in postgresql.conf. RESET makes PostgreSQL use that command again.
   const change = kept === '' ? 'RESET restore_command' : `SET restore_command = ${quoteText(kept)}`;
   await connection.query(`ALTER SYSTEM ${change}`);
   await connection.query('SELECT pg_reload_conf()');

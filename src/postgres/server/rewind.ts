@@ -35,9 +35,10 @@ const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
  *
  * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If it is aborted after that point,
  * the member needs a new base backup.
- * @throws PgcmError with the code `refused` if the member needs a new base backup, or if the data belongs to another
- *   cluster. In the first case, a state file marks the data as unusable. Other codes: `unavailable`, `timed-out`,
- *   `aborted`
+ * @throws PgcmError with one of these codes:
+ *   - `refused` if the member needs a new base backup. pgcm also marks the data as unusable, with a state file.
+ *   - `refused` if the data belongs to another cluster.
+ *   - `unavailable`, `timed-out` or `aborted`.
  */
 export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
@@ -108,8 +109,8 @@ async function ensureCleanShutdown(
 }
 
 /**
- * Whether pg_rewind can use the data. pg_rewind assumes that the data is on the timeline of the last checkpoint. That
- * assumption is wrong if this member was a standby and switched to a newer timeline after that checkpoint.
+ * Whether pg_rewind can use the data. PostgreSQL must have shut down cleanly. pg_rewind also assumes that the data is
+ * on the timeline of the last checkpoint. So a standby must not have switched to a newer timeline since then.
  */
 function isClean({ state, timeline, recovered }: DataControlFile): boolean {
   return state === 'shut down' || (state === 'shut down in recovery' && recovered.timeline <= timeline);
@@ -146,8 +147,8 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
 }
 
 /**
- * Checks that the data no longer diverges from the primary. pg_rewind compares only timeline numbers, so it can miss a
- * divergence if two different timelines have the same number.
+ * Checks that the data no longer diverges from the primary. pg_rewind can miss a divergence, because it compares only
+ * timeline numbers. Two servers can have the same timeline number and still have different WAL.
  * @returns true if pg_rewind changed the data, false if no change was needed
  */
 async function checkResult(
@@ -177,10 +178,10 @@ async function checkResult(
 }
 
 /**
- * After pg_rewind, PostgreSQL replays all WAL since the last checkpoint that this member and the primary share. This
- * function checks that this WAL is available. If the primary has removed some of this WAL, PostgreSQL would wait for it
- * forever. The primary removes the oldest files first, so only one file needs checking: the oldest one that this member
- * lacks.
+ * After pg_rewind, PostgreSQL replays all WAL since the last checkpoint that this member and the primary share. If a
+ * WAL file is missing, PostgreSQL waits for that file forever. So this function checks that the primary or the archive
+ * can supply the files that this member lacks. Only the oldest of these files needs checking, because the primary
+ * removes the oldest files first.
  */
 async function checkWal(
   options: ServerOptions,

@@ -25,7 +25,7 @@ import { forgetNew, isNew, isRemembered, lostData, rememberData, unfinishedWork 
 import { stop } from './stop.js';
 import { unsafeSettings } from './unsafe-settings.js';
 
-/** How long `look()` may take to inspect the data directory. It takes longer only if a disk hangs. */
+/** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
 
 /** Starts, stops, promotes and repairs the local PostgreSQL. */
@@ -38,13 +38,13 @@ export class PostgresServer implements Server {
    */
   #systemIdentifier: string | undefined;
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
-  /** Aborts `#finish`, which runs the first checkpoint after a promotion in the background. */
+  /** After a promotion, `#finish()` runs the first checkpoint in the background. This controller aborts that call. */
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
   /**
    * True from the start of PostgreSQL until pgcm has capped wal_sender_timeout and wal_receiver_timeout. Capping needs
-   * a connection. If PostgreSQL is slow to accept connections, `start()` leaves this job to `keepSlots()`, which runs
-   * regularly.
+   * a connection. If PostgreSQL is slow to accept connections, `start()` returns without capping the timeouts. Then
+   * `keepSlots()`, which runs regularly, caps them later.
    */
   #mustCapTimeouts = false;
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */

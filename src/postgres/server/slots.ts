@@ -12,7 +12,7 @@ import { askMember } from './primary-wal.js';
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
  * standbys stream from these slots. On a standby, the slots retain the WAL that the other members would need after a
  * failover to this standby. If a member stays down, max_slot_wal_keep_size limits how much WAL its slot retains.
- * @param primary the current primary, or undefined if this member is the primary itself
+ * @param primary - The current primary. Undefined if this member is the primary itself.
  */
 export async function keepSlots(
   options: ServerOptions,
@@ -74,9 +74,10 @@ async function advance(
   slotOfPrimary: string,
   positions: Readonly<Record<string, string>>,
 ): Promise<void> {
-  // `slotOfPrimary` is a special case: the primary has no slot for itself, so there is no position to copy. Advance
-  // this slot only to the last checkpoint. If this standby is promoted, the old primary may have to run pg_rewind. The
-  // old primary then needs all WAL since the last checkpoint that the two servers have in common.
+  // `slotOfPrimary` is the slot that this standby keeps for the primary. The primary has no slot for itself, so there
+  // is no position to copy. If this standby is promoted, the old primary may have to run pg_rewind, and then needs all
+  // WAL since the last checkpoint that both servers share. To keep that WAL, advance this slot only to the last
+  // checkpoint.
   await connection.query(
     `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,

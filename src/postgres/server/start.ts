@@ -130,8 +130,8 @@ async function launch(options: ServerOptions): Promise<number> {
       cwd: '/',
       env: {
         ...env,
-        // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. A new
-        // postmaster has not called chdir() yet, so pgcm also looks for this environment variable.
+        // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. But the
+        // postmaster starts in "/", and changes directory a moment later. Until then, this variable identifies it.
         [DATA_DIRECTORY_VARIABLE]: options.dataDirectory,
         // If PostgreSQL inherited NOTIFY_SOCKET, PostgreSQL would report its own shutdown to systemd. systemd would
         // conclude that pgcm's service is stopping, and kill pgcm 90 s later.

@@ -8,8 +8,8 @@ import type { ServerOptions } from './options.js';
 const TAIL_BYTES = 64 * 1024;
 
 /**
- * What PostgreSQL has written to its log since the call of `begin`. With logging_collector, PostgreSQL switches to a
- * second log file during startup, so this class reads both.
+ * Reads the messages that PostgreSQL has logged since `begin()` was called. With logging_collector, PostgreSQL switches
+ * to a second log file during startup, so this class reads both.
  */
 export class StartupLog {
   readonly #options: ServerOptions;
@@ -71,7 +71,7 @@ async function logFiles({ dataDirectory, logFile }: ServerOptions): Promise<read
 
 const IN_USE = /could not bind .*: Address already in use/;
 
-/** What an administrator has to do if PostgreSQL exited with one of these messages. */
+/** Known reasons why PostgreSQL fails to start, each with advice for the administrator. */
 const REMEDIES: readonly {
   readonly pattern: RegExp;
   readonly remedy: (data: string, socketDir: string) => string;

@@ -76,7 +76,7 @@ export async function lostData({
   const systemIdentifier = await read({ stateDirectory }, 'data');
   if (systemIdentifier === undefined) return undefined;
   const advice =
-    `Mount the disk of ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
+    `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
     `rm ${join(stateDirectory, 'data')}`;
   return { systemIdentifier, advice };
 }

@@ -88,7 +88,7 @@ class StaleSenders {
 
 /**
  * Returns the process title of each walsender, by PID. Each title contains the position up to which the walsender has
- * sent WAL.
+ * sent WAL. So an unchanged title means that the walsender has made no progress.
  */
 async function sendersOf(dataDirectory: string): Promise<ReadonlyMap<number, string>> {
   const titles = new Map<number, string>();

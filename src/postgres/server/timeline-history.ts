@@ -85,7 +85,7 @@ async function historyFile(connection: Connection, timeline: number, what: strin
     if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
     throw missingRight(
       what,
-      'the role of pgcm is not allowed to read the timeline history',
+      'the database role of pgcm is not allowed to read the timeline history',
       `create the function ${HISTORY_FUNCTION} on this server, and grant EXECUTE on this function, as docs/manual.md says`,
       error,
     );

@@ -19,9 +19,11 @@ const QUERY = `
   ORDER BY found`;
 
 /**
- * Lists the problems that an administrator should fix on the running primary. If synchronous_commit is weaker than
- * `on`, acknowledged commits can be lost. Some old minor releases can lose commits, too. While a member is stopped, the
- * other members keep WAL for it in replication slots. Without max_slot_wal_keep_size, this WAL can fill their disks.
+ * Lists the problems that an administrator should fix on the running primary:
+ * - synchronous_commit is weaker than `on`. Acknowledged commits can then be lost.
+ * - PostgreSQL is an old minor release that can lose commits (see FIXED_IN).
+ * - max_slot_wal_keep_size is unlimited. While a member is stopped, the other members keep WAL for it in replication
+ *   slots. This WAL can fill their disks.
  */
 export async function unsafeSettings(
   { local }: Pick<ServerOptions, 'local'>,

@@ -49,7 +49,10 @@ export interface ReadRecord {
   readonly revision: Revision;
 }
 
-/** The timeout for cancelling pgcm's own test transactions, if an error leaves them waiting for a standby. */
+/**
+ * pgcm commits test transactions while it adds a standby. After an error, pgcm cancels those that are still waiting in
+ * COMMIT. This is the timeout for the cancellation.
+ */
 const RELEASE_TIMEOUT: Milliseconds = 1_000;
 
 /**
@@ -59,8 +62,8 @@ const RELEASE_TIMEOUT: Milliseconds = 1_000;
  * synchronous_standby_names. A retry repeats both steps.
  *
  * During a change, pgcm may set a "barrier": a temporary value of synchronous_standby_names that makes all commits wait
- * (see synchronous-names.ts). To check that commits really wait, pgcm commits a small transaction, called a "test row".
- * This transaction writes only a message to the WAL, and changes no table.
+ * (see synchronous-names.ts). To test the barrier, pgcm runs a small transaction and checks that its COMMIT blocks.
+ * The code calls this transaction a "test row", although it only writes a message to the WAL and changes no table.
  *
  * The session must hold the advisory lock that protects synchronous_standby_names (see locked-session.ts).
  */
@@ -111,8 +114,8 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be set. The caller immediately calls `turn()` again, which resets
-      // synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
+      // The barrier may still be blocking commits. `turn()` returns true, so it is called again at once. That call
+      // resets synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
       log.problem(error);
@@ -189,8 +192,10 @@ export class EntitlementUpdater {
 
   /**
    * Removes standbys from the record and from synchronous_standby_names, or completes a change that was interrupted.
-   * Always writes the record first, even if its list of members stays the same. This bumps the etcd revision, so any
-   * earlier write that is still in flight will fail. Such a write could otherwise put a removed standby back.
+   *
+   * Always writes the record first, even if its list of members stays the same. The reason: an earlier write may still
+   * be on its way to etcd, and could put a removed standby back into the record. The new write bumps the etcd revision,
+   * so the compare-and-swap of the earlier write fails.
    */
   async #shrink(read: ReadRecord, { standbys }: Plan, signal: AbortSignal): Promise<void> {
     await this.#write(read, this.#kept(read, standbys), signal);
@@ -254,9 +259,9 @@ export class EntitlementUpdater {
   }
 
   /**
-   * Sets the barrier, and waits until no walsender uses the old list of names any more. If some walsenders used the old
-   * list and others the new one, PostgreSQL could count a reply from a standby that is not entitled yet. PostgreSQL
-   * would then acknowledge a commit too early.
+   * Sets a barrier that lists no standbys, and waits until every walsender has stopped using the old list. Only then is
+   * it safe to add a new standby to synchronous_standby_names. A walsender that still used the old list could count a
+   * reply from the new standby, which is not entitled yet. PostgreSQL would then acknowledge a commit too early.
    */
   async #makeCommitsWait(signal: AbortSignal): Promise<void> {
     if (isBarrierInUse(await this.#session.look(signal))) return;
@@ -283,7 +288,7 @@ export class EntitlementUpdater {
 
   /**
    * Writes the record to etcd. Throws `conflict` if the record has changed since it was read, or `in-doubt` if the
-   * outcome is unknown. The next `turn()` then reads and writes the record again, if a change is still needed.
+   * outcome is unknown. After either error, the next `turn()` retries the change if it is still needed.
    */
   async #write(
     { record, revision }: ReadRecord,

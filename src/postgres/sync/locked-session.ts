@@ -143,8 +143,8 @@ export class LockedSession implements ReplicationSession {
           `ALTER SYSTEM SET synchronous_standby_names = '${names.replaceAll("'", "''")}'`,
         );
         await connection.query('SELECT pg_reload_conf()');
-        // Wait until this session sees the new value. The postmaster reloads first, so by then it has the value too.
-        // Every backend that starts later inherits the value from the postmaster.
+        // Wait until this session sees the new value. This proves that the postmaster has the value too, because the
+        // postmaster reloads before any session does. Every backend that starts later inherits the new value.
         while ((await readNames(connection)) !== names) {
           if ((await sleep(CHECK_INTERVAL, signal)) === 'aborted' || this.ended) return;
         }

@@ -77,18 +77,19 @@ export async function releaseWaitingCommits(
 }
 
 /**
- * Proves that all `standbys` have every acknowledged commit. The caller must first set a barrier that lists all these
- * standbys.
+ * Proves that all `standbys` have every acknowledged commit. The caller must first set the barrier, and include the
+ * names of these standbys in it: `FIRST 1000 (..., names)`.
  *
  * 1. Commit a test transaction (`TestRow`), which writes WAL but changes no table. The barrier should block the commit.
  * 2. Wait until the standbys have flushed the WAL of this transaction.
- * 3. Repeat steps 1 and 2 with a second test transaction.
+ * 3. Repeat steps 1 and 2 with a second test transaction. Meanwhile, the walsenders have time to release the first
+ *    commit, which they would do if the barrier did not work.
  * 4. Check that both commits are still blocked, although the standbys have confirmed them.
  *
- * Step 4 shows that PostgreSQL has stopped acknowledging commits. So every acknowledged commit is older than the second
- * test transaction, and the standbys have flushed all WAL up to that transaction.
+ * Step 4 shows that PostgreSQL has stopped acknowledging commits. So every acknowledged commit comes before the second
+ * test transaction in the WAL. The standbys flushed that much WAL in step 3, so they have all these commits.
  *
- * @param isMember whether a walsender really belongs to the member whose name it uses
+ * @param isMember - Checks that a walsender really belongs to the member whose name it uses.
  * @throws PgcmError with the code `timed-out`, `aborted` or `conflict`, or any error that `session` throws
  */
 export async function prove(
@@ -118,7 +119,7 @@ export async function prove(
 export interface Proof {
   /** The standbys have flushed the WAL up to this position. Every acknowledged commit is before this position. */
   readonly position: bigint;
-  /** When the commit of the first test transaction began. */
+  /** The time at which the commit of the first test transaction began. */
   readonly since: Milliseconds;
 }
 
@@ -156,9 +157,9 @@ async function untilItWaits(
 }
 
 /**
- * Waits until the standbys have flushed everything that this primary has flushed so far. A diverged standby may report
- * a flush position that belongs to an old timeline. So this function also checks that this primary has really sent the
- * WAL to each standby (see hasDiverged in domain/replication.ts).
+ * Waits until the standbys have flushed everything that this primary has flushed so far. A standby that is still on an
+ * old timeline can report a high flush position without having this primary's WAL. So this function also checks that
+ * this primary has really sent the WAL to each standby (see hasDiverged in domain/replication.ts).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

@@ -19,9 +19,7 @@ export class ReplicationLog {
     this.#log = log;
   }
 
-  /**
-   * Commits have to wait while pgcm adds a standby to the list of promotable standbys. This is the total wait so far.
-   */
+  /** The total time that commits have had to wait because pgcm was adding a standby to the list. */
   get held(): Milliseconds {
     return this.#held;
   }

@@ -25,8 +25,8 @@ export interface ReplicationManagerOptions {
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
   /**
-   * `timeline` is the timeline of the local PostgreSQL, or undefined if it is not a primary. The value is cached, and
-   * `now()` triggers a refresh.
+   * `timeline` is the timeline of the local PostgreSQL, or undefined if this node is not a primary. The value is
+   * cached, and `now()` triggers a refresh.
    */
   readonly role: { readonly timeline: number | undefined; now(): void };
   readonly localName: (signal: AbortSignal) => Promise<string>;
@@ -47,7 +47,10 @@ const INTERVAL: Milliseconds = 120;
 /** How often to check whether this node is the primary. The check only reads cached values. */
 const ROLE_CHECK_INTERVAL: Milliseconds = 50;
 const IDLE_INTERVAL: Milliseconds = 1_000;
-/** How long to wait before reconnecting after PostgreSQL closed the session. PostgreSQL might be shutting down. */
+/**
+ * How long to wait before reconnecting after PostgreSQL closed the session. PostgreSQL might be shutting down, and an
+ * immediate reconnect would then fail.
+ */
 const RECONNECT_DELAY: Milliseconds = 250;
 const RETRY = { min: 100, max: 2_000 } satisfies Record<string, Milliseconds>;
 
@@ -68,7 +71,7 @@ export class ReplicationManager implements Service {
   /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
   #manages = false;
-  /** The new timeline of the member that is being promoted, and when this manager first saw that promotion. */
+  /** The promotion in progress: its new timeline, and the time at which this manager first saw it in the record. */
   #claimed: { readonly timeline: number; readonly since: Milliseconds } | undefined;
 
   constructor(options: ReplicationManagerOptions) {
@@ -89,7 +92,7 @@ export class ReplicationManager implements Service {
   /**
    * Whether the record in etcd names this node as the primary, and has the same timeline as the local PostgreSQL. False
    * while any member is being promoted.
-   * @param system the system identifier of this node's PostgreSQL, if known
+   * @param system - The system identifier of this node's PostgreSQL, if known
    */
   confirms(system: string | undefined): boolean {
     const own = this.#confirmed()?.record;
@@ -98,7 +101,7 @@ export class ReplicationManager implements Service {
 
   /**
    * Whether the record says that this node is being promoted, and the local PostgreSQL is already on the new timeline.
-   * @param system the system identifier of this node's PostgreSQL, if known
+   * @param system - The system identifier of this node's PostgreSQL, if known
    */
   claims(system: string | undefined): boolean {
     const { value } = this.#known;
@@ -127,7 +130,7 @@ export class ReplicationManager implements Service {
 
   #onRecord(reading: EntitlementReading): void {
     const { value } = this.#known;
-    // The etcd watch may report an old record even after this node has written a newer record.
+    // Ignore an old record. The etcd watch may still report one after this node has written a newer record.
     if (reading.kind !== 'missing' && reading.revision < (value?.revision ?? 0n)) return;
     this.#known.set(reading);
     this.#checkConfirmed();
@@ -164,7 +167,7 @@ export class ReplicationManager implements Service {
       this.#checkConfirmed();
     }
     const own = this.#own();
-    // Check `own` first. On a standby, both timelines may be undefined, and would then compare as equal.
+    // On a standby, `own` and the local timeline may both be undefined. This must not count as a match.
     return own !== undefined && own.record.timeline === this.#options.role.timeline;
   }
 
@@ -210,8 +213,8 @@ export class ReplicationManager implements Service {
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',
       );
     } catch (error) {
-      // It is normal for PostgreSQL to close the session: that happens in every switchover. The next check of the local
-      // PostgreSQL shows whether this node is still the primary.
+      // It is normal for PostgreSQL to close the session: that happens in every switchover. So do not treat this as an
+      // error. `#loop` checks again whether this node is the primary, and reconnects if it is.
       if (!session.ended || !this.#manages) throw error;
       this.#manages = false;
       this.#log.leaves(describeError(error));

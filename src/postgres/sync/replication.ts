@@ -46,7 +46,7 @@ export class PostgresReplication implements ReplicationControl {
 
 /**
  * Begins a test transaction, whose COMMIT shows whether commits wait for standbys. A commit can wait only if its
- * transaction has an XID and has written WAL. The logical message ensures both, without changing any data.
+ * transaction has an XID and has written WAL. pg_logical_emit_message() ensures both, without changing any data.
  */
 const BEGIN_TEST_WRITE = `BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'pgcm', 'test row')`;
 
@@ -80,7 +80,7 @@ class CommittedRow implements TestRow {
   async commit(signal: AbortSignal): Promise<void> {
     await this.#connection.withTimeout(signal, () => this.#connection.query(BEGIN_TEST_WRITE));
     this.#acknowledged = false;
-    // `acknowledged` only means that the COMMIT no longer waits for standbys. So a failed COMMIT also sets it to true.
+    // Set `acknowledged` even if the COMMIT fails. The flag only means that the COMMIT no longer waits for standbys.
     // The COMMIT has no timeout. If it never returns, the caller ends the wait with `close()`.
     const onAnswer = (): void => void (this.#acknowledged = true);
     this.#connection.query('COMMIT').then(onAnswer, onAnswer);

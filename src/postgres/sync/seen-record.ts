@@ -10,9 +10,10 @@ import { makeFolder, replaceDurably } from '../server/files.js';
 /**
  * Creates a reader for the state file `highest`. The reader returns undefined if the file is missing or empty.
  *
- * The entitlement record in etcd lists the members that may be promoted. Each member stores the highest record version
- * it has seen in the file `highest`. If etcd later returns a lower version, pgcm knows that etcd was restored from a
- * backup. The file has one line: the system identifier, the timeline and the record's counter.
+ * The entitlement record in etcd lists the members that may be promoted. The record's version consists of a timeline
+ * and a counter. In the file `highest`, each member stores the highest version that it has seen. If etcd later returns
+ * a lower version, pgcm knows that etcd was restored from a backup. The file has one line: PostgreSQL's system
+ * identifier, the timeline and the counter.
  * @throws PgcmError with the code `unavailable` (unreadable file) or `invalid-answer` (malformed content)
  */
 export function seenRecord(

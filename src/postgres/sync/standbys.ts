@@ -33,8 +33,8 @@ export class Standbys {
   readonly #refused = new LogOnce();
 
   /**
-   * @param onRefused called if a streaming standby is rejected as a candidate. It is not called again while the
-   * standby keeps being rejected for the same reason.
+   * @param onRefused - This callback reports that a streaming standby was rejected as a promotion candidate. Repeated
+   * rejections for the same reason are reported only once.
    */
   constructor(
     self: string,
@@ -100,8 +100,9 @@ export class Standbys {
   }
 
   /**
-   * Why this standby cannot become a promotion candidate. Its application_name alone proves nothing, because a copy of
-   * another member's data directory would connect with that member's name.
+   * Returns the reason why this standby cannot become a promotion candidate, or undefined. The application_name does
+   * not prove which member this is: a server started from a copy of a member's data directory uses the same name. So
+   * this method also checks the address and the replication slot.
    */
   #whyUnfit(walsender: Walsender, { walsenders }: ReplicationSnapshot): string | undefined {
     const { name, address, slot } = walsender;
@@ -110,7 +111,7 @@ export class Standbys {
     if (!isSameHost(address, expected))
       return `it connects from ${address ?? 'a unix socket'}, and not from its address ${expected}`;
     if (hasDiverged(walsender)) {
-      return 'it has WAL that this primary never had, from an older timeline. Rewind or rebuild this standby first';
+      return 'it got further on an older timeline, so it has WAL that this primary never had. Rewind or rebuild this standby first';
     }
     if (slot !== slotOf(name))
       return `it must use the replication slot ${slotOf(name)}, but uses ${slot === undefined ? 'no slot' : `the slot ${slot}`}`;

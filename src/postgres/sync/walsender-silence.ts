@@ -7,29 +7,30 @@ import type { Milliseconds } from '../../domain/time.js';
  */
 const SILENCE_TIMEOUT: Milliseconds = 2_000;
 /**
- * The grace period that a standby gets to acknowledge new WAL. On an idle cluster, a standby rarely replies, so its
- * last reply can be older than SILENCE_TIMEOUT. Without a grace period, the standby would time out as soon as the
- * primary writes again.
+ * The grace period that a standby gets to acknowledge new WAL. On an idle cluster, even a healthy standby can be silent
+ * for longer than SILENCE_TIMEOUT. Without a grace period, the standby would time out as soon as the primary writes
+ * again.
  */
 const MIN_UNACKNOWLEDGED_TIME: Milliseconds = 1_500;
 
 /**
- * If two calls of `update` are further apart than this, pgcm itself may have hung, so all timers are reset.
+ * If more than this time passes between two calls of `update`, pgcm itself may have hung. That time must not count as
+ * silence of a standby, so `update` resets all timers.
  */
 const MAX_UPDATE_GAP: Milliseconds = 500;
 
 interface Seen {
   readonly reply: string;
   /**
-   * When this process noticed the standby's most recent reply. The time in the reply is not used, because it comes from
-   * the clock of the standby.
+   * The time at which this process noticed the standby's most recent reply. The timestamp inside the reply is not used,
+   * because it comes from the clock of the standby.
    */
   readonly repliedAt: Milliseconds;
-  /** When the standby fell behind the primary, or undefined if it is caught up. */
+  /** The time at which the standby fell behind the primary. Undefined if the standby is caught up. */
   readonly lackingSince: Milliseconds | undefined;
   /**
-   * Whether `update` has already returned this walsender. The caller then terminates the walsender, but it can take a
-   * moment to exit. This flag keeps `update` from returning it twice.
+   * Whether `update` has already reported this walsender as silent. The caller terminates a silent walsender, but the
+   * walsender can take a moment to exit. This flag prevents a second report in the meantime.
    */
   readonly isReported: boolean;
 }
@@ -77,8 +78,8 @@ function seenNow(
 }
 
 /**
- * Whether the standby has stopped replying. An idle standby gets more time, because it replies only every
- * wal_receiver_status_interval.
+ * Whether the standby has stopped replying. A standby with no WAL to acknowledge gets more time, because it replies
+ * only once per wal_receiver_status_interval.
  */
 function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationSnapshot, now: Milliseconds): boolean {
   const silence = now - repliedAt;

@@ -78,7 +78,7 @@ export class TemplatedOutput implements Output {
     } catch (cause) {
       if (!hasCode(cause, 'unavailable')) throw cause;
       const why = describeError(cause).replaceAll(temporary, file);
-      // `why` already describes `cause`. Attaching `cause` would repeat the error, and show the temporary file's name.
+      // Do not attach `cause` to the new error. The user would see its text twice, once with the temporary file's name.
       throw new PgcmError(
         'refused',
         `checking the new version of ${file} failed: ${why}; the old file stays in place`,

@@ -52,8 +52,9 @@ export interface CleanupContext {
   readonly view: LockView;
   readonly lock: FailoverLock;
   /**
-   * Identifies `pgcm cleanup` as the holder of the failover lock. A run is one `pgcm failover` process. If a run has
-   * died, `pgcm cleanup` takes the lock under the id of that run. It uses `self.id` only if it finds no dead run.
+   * Identifies `pgcm cleanup` as the holder of the failover lock. A run is one `pgcm failover` process. To act on
+   * behalf of a dead run, `pgcm cleanup` takes the lock under that run's id. It uses `self.id` only if it finds no
+   * dead run.
    */
   readonly self: LockHolder;
   readonly requests: PauseRequests;
@@ -70,16 +71,18 @@ const UNLOCK_TIMEOUT: Milliseconds = 5_000;
 
 /**
  * The time limit for finding out whether the lock holder is alive. A holder is alive if it still renews its etcd lease.
- * The check waits for a renewal for up to half of the lease's TTL. That is 30 s if the holder is pgsql-cluster-manager,
- * the predecessor of pgcm.
+ * The check waits for a renewal for up to half of the lease's TTL. If the holder is pgsql-cluster-manager (the
+ * predecessor of pgcm), this wait can take 30 s, so the limit must be longer.
  */
 const LIVENESS_TIMEOUT: Milliseconds = 45_000;
 
 /**
- * Removes what dead runs of `pgcm failover` have left behind: locks, pauses, and requests to move the primary. For each
- * dead run, pgcm takes the failover lock under the id of that run, and cleans up on its behalf. A frozen process also
- * counts as dead, because it does not renew its etcd lease. If that process wakes up, it has lost the lock and can do
- * no harm.
+ * Removes what dead runs of `pgcm failover` have left behind: locks, pauses, and requests to move the primary. A run
+ * can cancel only its own request, and only while it holds the failover lock. So for each dead run, pgcm takes the lock
+ * under that run's id, and cleans up on its behalf.
+ *
+ * A frozen process also counts as dead, because it does not renew its etcd lease. If that process wakes up, it has lost
+ * the lock and can do no harm.
  *
  * @returns what could not be removed; empty if everything was removed
  * @throws PgcmError `refused` if a failover is running. In that case, the clean-up stops and changes nothing more.

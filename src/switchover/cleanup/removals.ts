@@ -112,10 +112,11 @@ async function waitUntilRunning(
 /**
  * Tells the cluster manager to drop a request to move the primary. A killed `pgcm failover` can leave such a request
  * behind. Any reachable node can remove the request.
+ *
+ * If no node has answered and pgcm knows of no such request, this function does nothing and returns true. An
+ * administrator can therefore resume the clients even while `pgcm supervise` is down on all nodes.
  * @param mandate contains the id of the switchover that made the request
- * @returns true if clients can be resumed, or false if the primary might still move. The result is also true if no
- * node answers, unless pgcm knows that the request still exists. This lets an administrator resume the clients even
- * while `pgcm supervise` is down on all nodes.
+ * @returns true if clients can be resumed, or false if the primary might still move
  */
 export async function removeMove(
   { options, say }: CleanupContext,

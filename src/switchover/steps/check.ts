@@ -11,7 +11,7 @@ import { withStepTimeout, type Step } from '../pipeline.js';
 export const check: Step<SwitchoverContext> = withStepTimeout({
   name: 'check',
   refuses: true,
-  describe: () => 'repeat the checks of this dry run on etcd and on all nodes, PgBouncers and proxies',
+  describe: () => 'check etcd and all nodes, PgBouncers and proxies, just as this dry run did',
   timeout: ({ options }) => settleTimeout(options),
   async run(context, signal) {
     const { apis, log } = context;

@@ -10,10 +10,10 @@ import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import type { Step } from '../pipeline.js';
 
 /**
- * The switchover step that runs two checkpoints on the old primary. Later, clients wait while the old primary shuts
- * down and writes all dirty pages. A checkpoint before the pause leaves few dirty pages to write. The first checkpoint
- * can take a long time, so a second one flushes the pages that were dirtied in the meantime. If a checkpoint fails, the
- * switchover continues, because the only harm is a longer pause.
+ * The switchover step that runs two checkpoints on the old primary. In a later step, the old primary shuts down while
+ * the clients are paused. This shutdown must write all dirty pages. A checkpoint before the pause leaves few dirty
+ * pages to write. The first checkpoint can take a long time, so a second one flushes the pages that were dirtied in the
+ * meantime. If a checkpoint fails, the switchover continues, because the only harm is a longer pause.
  */
 export const checkpoint: Step<SwitchoverContext> = {
   name: 'checkpoint',
@@ -36,7 +36,7 @@ export const checkpoint: Step<SwitchoverContext> = {
       log.warn(
         events.checkpointError,
         { node: primary, error: describeError(error) },
-        'the checkpoint failed, but the failover continues: clients may wait longer, because the old primary may stop more slowly',
+        'the checkpoint failed, but the switchover continues: the old primary may take longer to shut down, so clients may wait longer',
       );
     }
   },

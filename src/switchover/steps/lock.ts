@@ -71,7 +71,7 @@ async function acquire(context: SwitchoverContext, signal: AbortSignal): Promise
   }
 }
 
-/** Interrupts this switchover if it loses the lock, because another switchover may then start. */
+/** Interrupts this switchover if the lock is lost, because another switchover could then take the lock and start. */
 function stopWhenLost({ log, stop }: SwitchoverContext, { lost }: HeldLock): void {
   const onLost = (): void => {
     log.error(

@@ -25,8 +25,8 @@ export const migrate: Step<SwitchoverContext> = {
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
   async run(context, signal) {
     await requireStillPaused(context, signal);
-    // If this process was frozen, its failover lock in etcd may have expired unnoticed. `lost` is a getter: each
-    // access checks whether the lock's lease has run out.
+    // If this process was frozen, its failover lock in etcd may have expired unnoticed. So check the lock before the
+    // move. Reading `held.lost` runs this check, because `lost` is a getter.
     const lost = context.held?.lost;
     if (lost?.aborted === true) throw abortError(lost, 'migrate');
     await move(context);
@@ -50,8 +50,8 @@ async function move(context: SwitchoverContext): Promise<void> {
 }
 
 /**
- * The total time allowed for requesting the move. The nodes have `moveTimeout` to answer. If no node answers, pgcm has
- * a second `moveTimeout` to find out whether the move has begun anyway.
+ * The total time allowed for requesting the move. pgcm waits up to `moveTimeout` for a node to answer. If no node
+ * answers, pgcm needs up to `moveTimeout` again to find out whether the move has begun anyway.
  */
 function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
   return 2 * moveTimeout;
@@ -85,9 +85,9 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 }
 
 /**
- * Requests the move in clusters where `pgcm supervise` does not run on the database hosts. In such a cluster, any
- * supervise process can handle requests for any member. If one process does not answer, pgcm tries the next one, and
- * keeps retrying until moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
+ * Requests the move in clusters where the `pgcm supervise` processes run on other hosts than PostgreSQL. Each of these
+ * processes can handle requests for any member. If one process does not answer, pgcm tries the next one, and keeps
+ * retrying until moveTimeout expires. Retrying is safe, because the cluster manager detects duplicate requests.
  *
  * A process that did not answer may still have sent the request to the cluster manager. The retry can then fail with
  * `no-primary`, because the move is already under way. So if `no-primary` follows an unanswered request, pgcm assumes
@@ -104,7 +104,8 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
     } catch (error) {
       const isSilent = isSilence(error) || hasCode(error, 'in-doubt');
       if (!isSilent && !isInDoubt && hasCode(error, ...refusals)) context.move = { kind: 'not-begun' };
-      // A `refused` error comes from the cluster manager itself, so it is final: the primary will not move.
+      // `refused` means that the cluster manager itself has rejected the move. So give up, even if an earlier request
+      // got no answer.
       if ((!isSilent && !isInDoubt) || hasCode(error, 'refused') || targetAddress === undefined) throw error;
       const fields = { target, error: describeError(error) };
       if (!isInDoubt)
@@ -122,9 +123,8 @@ async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<L
 const RETRY_INTERVAL: Milliseconds = 100;
 
 /**
- * Sends the move request to `pgcm supervise` on the nodes, starting with the primary's node. It is safe to ask several
- * nodes. The request contains the target and the switchover id, so every node forwards the same move to the cluster
- * manager.
+ * Sends the move request to `pgcm supervise` on the nodes, starting with the primary's node. Asking several nodes
+ * cannot cause several moves: every node forwards the same target and the same switchover id to the cluster manager.
  */
 async function requestThroughNodes(context: SwitchoverContext): Promise<Located> {
   const { options } = context;
@@ -217,7 +217,7 @@ async function findRequestedMove(
   log.warn(
     events.clientsMigrate,
     { target, error: describeError(error) },
-    'no node has confirmed the request to move the primary, but the cluster manager has this request: waiting for the move',
+    'no node has confirmed the request to move the primary, but the cluster manager has received the request. Waiting for the move',
   );
   return { name: target, address: targetAddress };
 }

@@ -25,9 +25,11 @@ import { release } from './release.js';
 const GRACE: Milliseconds = 2_000;
 
 /**
- * Pauses the PgBouncers. During a pause, PgBouncer lets open transactions finish, but makes new transactions wait. A
- * registered proxy pauses its PgBouncers when it sees the request in etcd. On a node without a proxy, this step calls
- * the failover API of `pgcm supervise`, which then pauses the PgBouncers.
+ * Pauses the PgBouncers. During a pause, PgBouncer lets open transactions finish, but makes new transactions wait.
+ *
+ * This step writes a pause request to etcd. Each proxy that is registered in etcd sees the request, and pauses its
+ * PgBouncers. On a node without a proxy, this step calls the failover API of `pgcm supervise`, which then pauses the
+ * PgBouncers.
  */
 export const pause: Step<SwitchoverContext> = {
   name: 'pause',
@@ -206,11 +208,10 @@ async function pauseNode(
 const TIME_RESERVED_FOR_MOVE: Milliseconds = 3_000;
 
 /**
- * Called right before the primary is moved. Checks that all clients are still paused, and that the pause will not
- * expire too soon. A restart of `pgcm supervise` or `pgcm proxy` would have ended the pause on that host. If this
- * process has stalled, the pause may be about to expire.
- * @throws PgcmError if clients no longer wait, or if the pause ends too soon. The primary has not moved yet, so the
- * switchover can still be undone.
+ * Checks two things right before the primary is moved:
+ * - All clients are still paused. If `pgcm supervise` or `pgcm proxy` restarts on a host, the pause ends there.
+ * - The pause will not expire too soon. Little time may be left if `pgcm failover` has stalled.
+ * @throws PgcmError if either check fails. The primary has not moved yet, so the switchover can still be undone.
  */
 export async function requireStillPaused(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const { pausing, options } = context;
@@ -244,8 +245,8 @@ function requireProxiesPaused({ watched, holder }: SwitchoverContext, pausing: P
   const waiting = new Set(
     listed.filter(({ pause }) => pause.kind === 'paused' && pause.request === holder.id).map(({ id }) => id),
   );
-  // If a proxy is no longer registered in etcd, its clients count as running. Such a proxy has probably stopped, and a
-  // proxy resumes its clients when it stops.
+  // If a proxy is no longer registered in etcd, assume that its clients are not paused. Such a proxy has probably
+  // stopped, and a proxy resumes its clients when it stops.
   const running = [...pausing.proxies].filter((id) => !waiting.has(id));
   if (running.length === 0) return;
   throw new PgcmError(

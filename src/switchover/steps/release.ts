@@ -22,8 +22,11 @@ export const release: Undo<SwitchoverContext> = {
   name: reportedSteps.release,
   clientsFirst: true,
   describe: ({ plan }) => `let clients continue at ${plan?.target ?? ''}`,
-  // The PgBouncers get resume-timeout to resume, and the proxies get 1 s to answer. The rest of the time is needed only
-  // after a failed move: pgcm then probes all nodes, cancels the move, and probes them again.
+  // The timeout is the sum of:
+  // - resumeTimeout, for the PgBouncers to resume their clients
+  // - 1 s, for the proxies to answer
+  // - 2 * PROBE_TIMEOUT, to probe all nodes twice after a failed move
+  // - moveTimeout, to cancel a failed move
   timeout: ({ options }) => options.resumeTimeout + 2 * PROBE_TIMEOUT + 1_000 + options.moveTimeout,
   async run(context, outer) {
     const signal = manyListeners(outer);
@@ -73,7 +76,7 @@ async function routeForClients(
 
 /**
  * Finds the node at which clients can continue. If this node is the old primary, pgcm first tells the cluster manager
- * to cancel the move. Otherwise the cluster manager could still demote the node after the clients have returned to it.
+ * to cancel the move. A move that is still pending could demote the old primary after the clients have returned to it.
  */
 async function settledNode(context: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const first = await writableNode(context, signal);

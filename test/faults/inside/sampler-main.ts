@@ -11,8 +11,9 @@ import type { Sample, SamplerConfig } from '../samples.js';
 const timeoutMs = 1_000;
 
 const config = JSON.parse(process.argv[2] ?? '') as SamplerConfig;
-// The first eight digits in the name of the current WAL file are the timeline. pg_logical_emit_message() turns the
-// query into a write, so the query has to wait for the synchronous standby when it commits.
+// The first eight digits in the name of the current WAL file are the timeline. With `mustCommit`,
+// pg_logical_emit_message() turns the query into a write, which must wait for the synchronous standby. So an old
+// primary that has lost its standbys does not answer, and does not count as accepting writes.
 const question = `select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) as timeline
   ${config.mustCommit ? `, pg_logical_emit_message(true, 'sampler', '')` : ''}
   where not pg_is_in_recovery()`;

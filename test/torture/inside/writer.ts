@@ -95,8 +95,8 @@ export class Writer {
       ...place,
       user: 'app',
       database: 'app',
-      // If there is only one host, the client connects to a PgBouncer. This needs a longer connection timeout, because
-      // PgBouncer may keep new connections waiting during a failover.
+      // If there is only one host, that host is a PgBouncer. PgBouncer may keep new connections waiting during a
+      // failover, so the client needs a longer connection timeout.
       connectionTimeoutMillis: this.target.hosts.length > 1 ? connectTimeoutMs : this.target.timeoutMs,
       query_timeout: this.target.timeoutMs,
     });

@@ -88,9 +88,9 @@ export async function nativeOptions(
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
-    // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, clients stay
-    // paused until the lock's lease expires. A new etcd leader restarts the countdown of every lease, so the pause
-    // would last longer.
+    // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
+    // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so
+    // clients could stay paused for longer.
     moveLeader: async (signal) =>
       (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal) : undefined,
     dataDirectory: config['postgres-data-dir'],

@@ -30,6 +30,7 @@ const needs = (given: OptionName, ...others: readonly OptionName[]): Relation =>
 const protections = `
     # 1. a token file: create it with: openssl rand -hex 32 > /etc/pgcm/api-token
     #    then copy the file to every host that runs Postgres or pgcm failover
+    #    on each host, only the user that runs pgcm may read the file: use chown and chmod 400
     api-token-file = "/etc/pgcm/api-token"
     # 2. or certificates
     api-tls-ca = "/etc/pgcm/ca.crt"

@@ -114,7 +114,7 @@ function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metri
     ),
     counter(
       'pgcm_replication_barrier_seconds_total',
-      'Total time for which pgcm has blocked commits on this node. pgcm blocks them briefly whenever it adds a standby to the members that may be promoted.',
+      'Total time for which pgcm has blocked commits on this node to add a standby to the members that may be promoted.',
       () => replication.held / 1_000,
     ),
   ];

@@ -46,9 +46,9 @@ export class Rejoin {
   }
 
   /**
-   * The callback `pass` checks that `pgcm failover` still holds the failover lock in etcd, and throws if this check
-   * fails. `run` calls `pass` at the beginning, and again right before the request to start PostgreSQL.
-   * @throws PgcmError with the code `lock-lost` if `pgcm failover` has lost the lock
+   * The callback `pass` checks the failover lock in etcd, and throws if the rejoin must not proceed. `run` calls `pass`
+   * at the beginning, and again right before the request to start PostgreSQL.
+   * @throws PgcmError with the code `lock-lost` if the calling switchover has lost the lock, or if another one holds it
    * @throws PgcmError with the code `timed-out` if PostgreSQL did not start streaming in time
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {

@@ -77,11 +77,9 @@ export const clusterStatus = new JsonRecord(
     ),
     lock: object({
       revision: revision('The create revision of the lock key in etcd.'),
-      holder: lockHolder.schema
-        .optional()
-        .meta({
-          description: 'Who holds the lock. Missing if the holder is unknown, as with pgsql-cluster-manager.',
-        }),
+      holder: lockHolder.schema.optional().meta({
+        description: 'Who holds the lock. Missing if the holder is unknown, as with pgsql-cluster-manager.',
+      }),
     })
       .optional()
       .meta({ description: 'The failover lock. Missing if nobody holds it, or if not known.' }),

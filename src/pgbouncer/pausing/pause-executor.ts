@@ -137,8 +137,8 @@ export class PauseExecutor {
 
   /**
    * Resumes every PgBouncer. Sends RESUME first, because clients are waiting. Then shortens server_login_retry, so that
-   * PgBouncer quickly retries a failed login to the new primary. A login may fail between these two steps. That does no
-   * harm, because PgBouncer applies the shorter delay to that login too.
+   * PgBouncer quickly retries a failed login to the new primary. A login may fail between these two steps. The order is
+   * still safe, because PgBouncer applies the shorter delay to that login too.
    *
    * If `maySkip` is true, one successful RESUME is enough, and `resumeRemaining` retries the failed PgBouncers later.
    * Otherwise this method throws if any RESUME fails.

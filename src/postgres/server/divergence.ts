@@ -30,7 +30,7 @@ export interface UnsafeRejoin {
 
 /**
  * Returns why the old primary cannot safely become a standby, or undefined if it can. Rejoining as a standby is safe
- * only if the new primary has every WAL record that the old primary wrote. That requires all of the following:
+ * only if the new primary has every WAL record that the old primary wrote. That is certain if all of these are true:
  *
  * - both servers have the same system identifier;
  * - the old primary was shut down cleanly, so its last record is the checkpoint in its control file;

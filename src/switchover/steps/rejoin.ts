@@ -15,7 +15,7 @@ const GRACE: Milliseconds = 3_000;
 
 /**
  * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
- * manager to start PostgreSQL. Exception: the node stays down if its WAL has diverged from the WAL of the new primary.
+ * manager to start PostgreSQL. If the node's WAL has diverged from the new primary, pgcm makes no such request.
  */
 export const rejoin: Step<SwitchoverContext> = withStepTimeout({
   name: reportedSteps.rejoin,

@@ -1,5 +1,6 @@
 #!/bin/sh
-# PID 1 of a set of test hosts. Usage: hosts-init.sh MARKER FOLDER BUILD CGROUP
+# This script is the init process (PID 1) of the namespaces in which the test hosts run.
+# Usage: hosts-init.sh MARKER FOLDER BUILD CGROUP
 #   MARKER  a tag on the command line, by which `playground down` finds this process
 #   FOLDER  an empty folder. The script mounts a tmpfs there, which stores all files that the hosts write.
 #   BUILD   the result of hosts-build.sh

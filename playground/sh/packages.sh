@@ -1,6 +1,6 @@
 # Shared functions for installing Debian packages into a separate root folder. The calling script must also source
 # chroot.sh, and must set these variables:
-#   directory  the folder for the result, and for temporary files
+#   directory  the folder for temporary files
 #   archives   the folder for downloaded .deb files
 #   base       the root folder that make_base creates
 #   release    the code name of the Debian release that make_base installs

@@ -26,7 +26,8 @@ export const run: Command<'create'> = async ({ config, log, signal, stdout, stde
       signal,
     );
     const changed = await disableDebianService(options);
-    if (changed !== undefined) say(`Debian's postgresql service will not start this server (see ${changed})`);
+    if (changed !== undefined)
+      say(`wrote "disabled" to ${changed}, so that only pgcm starts PostgreSQL, not Debian's service`);
     return 0;
   } catch (error) {
     if (!hasCode(error, 'refused')) throw error;

@@ -472,8 +472,9 @@ export const options = {
     default: '',
     commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew'],
     explain:
-      'Only if pgcm runs PostgreSQL: the name of this member. With Pacemaker, use the Pacemaker node name. ' +
-      'Defaults to the host name.',
+      'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +
+      "with pgcm's own agent. In such a cluster, the name must match the node name in Pacemaker. Defaults " +
+      'to the host name.',
   }),
   'member-address': option({
     kind: text({ empty: 'allowed' }, 'ADDRESS'),
@@ -720,8 +721,8 @@ export const options = {
     explain:
       'For pgcm adopt: the name of the node on which you run the command. The command creates a new ' +
       'entitlement record, in which only this node may be promoted. For pgcm remove: the name of the lost ' +
-      'host that you want to remove from the cluster. Pass the name as a positional argument: pgcm adopt ' +
-      'NODE.',
+      'host that you want to remove from the cluster. Pass the name as a positional argument, for ' +
+      'example: pgcm adopt pg01, or pgcm remove pg03.',
   }),
   'cluster-tool': option({
     kind: choice('crm', 'pcs'),
@@ -803,8 +804,8 @@ export const options = {
     default: 120_000,
     commands: ['cluster-config'],
     explain:
-      'How long Pacemaker waits for the start action of the resource agent. The start action itself waits ' +
-      'at most 20 s for PostgreSQL, however high you set this option. Then the action returns, even if the ' +
+      'How long Pacemaker waits for the start action of the resource agent. The agent has a separate, ' +
+      'fixed limit: it waits at most 20 s for PostgreSQL to start. Then the action returns, even if the ' +
       'member is still copying data from the primary. Pacemaker does not promote a member while a start ' +
       'action is running. If there is no primary, a slow start therefore keeps clients waiting.',
   }),
@@ -877,9 +878,9 @@ export const options = {
     commands: ['proxy'],
     explain:
       'Keeps the connection of probe-user open between checks, so that the proxy notices immediately when ' +
-      'the primary dies. The proxy then makes clients wait at once. So a client that reconnects after the ' +
-      'crash waits in PgBouncer, instead of getting a second error. The open connection of each proxy ' +
-      'counts towards max_connections on the primary.',
+      'the primary dies. The proxy then makes clients wait at once. A connected client still gets an error ' +
+      'from the crash. But when it reconnects, it waits in PgBouncer instead of failing again. The open ' +
+      'connection of each proxy counts towards max_connections on the primary.',
   }),
   'hold-timeout': option({
     kind: durationOr('auto'),
@@ -913,7 +914,7 @@ export const options = {
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
       'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
-      'switchover also cannot pause the PgBouncer on an unlisted node, unless pgcm proxy runs there. With ' +
+      "switchover can then pause that node's PgBouncer only if pgcm proxy runs on the node. With " +
       'cluster-manager = "native", you need not set this option, because pgcm uses the list of members in ' +
       'etcd.',
   }),

@@ -107,9 +107,8 @@ export function findMismatch(
     return wrong && `its database ${wrong.name}, created from the entry *, points to ${describeHost(wrong)}`;
   }
   if (leads.databases.size > 0) return undefined;
-  // At this point, no database in the config file points to the primary. Such a database may be defined in an %include
-  // file, but pgcm does not read included files. So only check that at least one row of SHOW DATABASES points to the
-  // primary.
+  // The config file itself has no entry for the primary. The entry may be in an %include file, which pgcm does not
+  // read. So only check that at least one row of SHOW DATABASES points to the primary.
   const found = databases.some(({ host }) => host?.split(',').includes(address) === true);
   return found ? undefined : 'none of its databases points to the primary';
 }

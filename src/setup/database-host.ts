@@ -13,8 +13,8 @@ export async function configureDatabaseHost(
   etcd: Settings,
 ): Promise<void> {
   const { standby, proxy } = secrets.passwords;
-  // `pgcm create` and PostgreSQL run as the user postgres. This user needs the group pgcm to read the TLS key and the
-  // passwords of this host.
+  // `pgcm create` and PostgreSQL run as the user postgres. Add this user to the group pgcm, so that it can read the
+  // host's TLS key and passwords.
   await system.run('usermod', ['--append', '--groups', 'pgcm', 'postgres']);
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
   // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.

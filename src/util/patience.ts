@@ -6,7 +6,8 @@ const SLICES = 4;
 /**
  * A replacement for `setTimeout` when waiting for an answer from another host. An answer can arrive while this process
  * is frozen. When the process resumes, a normal timer could fire before the answer is read, and report a false timeout.
- * `patientTimer` prevents this: it lets Node.js read its sockets several times before it fires.
+ * To prevent a false timeout, `patientTimer` waits in several slices. After each slice, Node.js reads any answer that
+ * has arrived.
  *
  * @returns a function that cancels the timer
  */

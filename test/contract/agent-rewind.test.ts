@@ -27,8 +27,8 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
 
   /** Makes pg02 the primary. Afterwards, PostgreSQL on pg01 is stopped and has WAL that pg02 never received. */
   const diverge = async (): Promise<void> => {
-    // pg02 must stay in the entitlement record (the list of members that may be promoted). `pgcm supervise` on the
-    // primary pg01 would remove a stopped standby from that list. So stop `pgcm supervise` on pg01 first.
+    // pg02 must stay in the entitlement record (the list of members that may be promoted). But when a standby
+    // stops, the primary's `pgcm supervise` removes it from the record. So stop supervise on pg01 before stopping pg02.
     await pg01.stop();
     await pg02.ok('stop');
     await pg01.ask(MORE);

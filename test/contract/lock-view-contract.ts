@@ -59,7 +59,7 @@ export function lockViewContract(make: () => Promise<LockSetup>): void {
     await next.release(forever);
   });
 
-  it('a request from outside any switchover is refused only while a pgcm switchover holds the lock', async () => {
+  it('only a lock held by pgcm blocks requests that are not part of a switchover', async () => {
     const { lock, mandates, view, original } = await make();
     await mandates.verify(undefined, forever);
     const held = await lock.acquire(holder, forever);

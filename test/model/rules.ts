@@ -21,7 +21,7 @@ export const rules = {
     'supervise changes the record only if the record names the local member as the primary on the current timeline',
   '3': 'before supervise entitles a standby, it sets the barrier, and uses a test commit to prove that every commit now waits',
   '3-count':
-    'the barrier makes commits wait for more standbys than can ever connect; it is not enough to list a dummy standby that never connects',
+    'the barrier blocks commits by requiring 1000 standbys, more than can ever connect; a weaker barrier such as FIRST 2 (B, dummy) fails if standby B connects twice',
   '3-slots': 'each standby has its own replication slot, so no standby has two walsenders',
   '3-copies':
     'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded the setting',

@@ -46,7 +46,7 @@ function stepLines(
  * The model checker stops at a forbidden state (one that breaks a safety rule). This function shows how that state
  * leads to data loss. The loss may come later: for example, a promotable standby that lacks a commit does no harm until
  * it is promoted. So a second search starts in the forbidden state, and finds the shortest path to a lost commit. This
- * search allows one more promotion (one more timeline) than the first search. Crashes are its only faults.
+ * search allows one more promotion (one more timeline) than the first search. It simulates no failures except crashes.
  */
 function consequence({ rules, bounds }: World, { start, steps }: Story<State>): readonly string[] {
   const from = steps.at(-1)?.next ?? start;

@@ -24,8 +24,8 @@ const changeOldRows = `
  * Cuts the primary off from all other nodes. Then updates old_rows on the isolated primary, and makes PostgreSQL write
  * the changed pages to disk. A standby becomes the new primary, and never gets these changes.
  *
- * Nobody updates old_rows on the new primary, so the new WAL never overwrites the changed pages on the old primary. To
- * rejoin, the old primary therefore needs pg_rewind or a new base backup.
+ * Nobody updates old_rows on the new primary, so its WAL contains no pages of this table. Replaying that WAL therefore
+ * cannot undo the changes on the old primary. To rejoin, the old primary needs pg_rewind or a new base backup.
  */
 export async function changedPages(site: Site): Promise<ActiveFault | undefined> {
   const primary = await site.primary();

@@ -235,10 +235,9 @@ describe('the PostgreSQL monitor', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // Each timer may fire 1 ms early, so allow a tolerance of 4 ms:
-    // - 1 ms for the timer of the check.
-    // - 2 ms because the sleep is twice as long as that shortened check.
-    // - 1 ms for the timer of the sleep.
+    // After each check, the monitor sleeps twice as long as the check took. A timer may fire 1 ms early. So the check
+    // can be 1 ms too short, which shortens the sleep by 2 ms. The sleep's own timer can lose another 1 ms. In total,
+    // allow 4 ms.
     for (const turn of turns)
       assert.ok(
         turn >= 3 * took - 4,

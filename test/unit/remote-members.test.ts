@@ -93,8 +93,8 @@ describe('two supervise processes for one Patroni cluster', () => {
     const [first] = site.supervises;
     site.patroni.onSwitchover = async (candidate) => {
       await first?.kill();
-      // Delay the promotion, as Patroni's checkpoint before a switchover does. Meanwhile, the old primary still accepts
-      // writes, but pgcm must keep the clients paused.
+      // The real Patroni runs a checkpoint first, which delays the promotion. Simulate this delay. Meanwhile, the old
+      // primary still accepts writes, but pgcm must keep the clients paused.
       const reads = (): number => site.patroni.reads.get('pg01 /cluster') ?? 0;
       const before = reads();
       await eventually(() => reads() > before + 4);

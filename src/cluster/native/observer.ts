@@ -60,7 +60,8 @@ const PORT_TIMEOUT: Milliseconds = 500;
 /**
  * pgcm warns if the clock skew between a standby and the primary reaches this value. The skew is measured as the time
  * between sending and receiving the last replication message. If a host froze between these two moments, the freeze
- * looks like clock skew. The false warning can last until PostgreSQL closes that replication connection.
+ * looks like clock skew. pgcm then warns although the clocks are right. This warning can last until PostgreSQL closes
+ * the connection between the standby and the primary.
  */
 const MINUTE: Milliseconds = 60_000;
 
@@ -128,7 +129,7 @@ export class Observer {
   #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {
     const { shared, member } = this.#options;
     if (record === 'untrusted') {
-      return `${shared.whyUntrusted ?? 'etcd has no record'}. On the member with the right data, run: pgcm adopt NAME`;
+      return `${shared.whyUntrusted ?? 'etcd has no record'}. On the member whose data you want to keep, run: pgcm adopt NAME`;
     }
     if (local !== 'standby' || primary !== 'works') return undefined;
     const upstream = shared.trusted?.primary ?? '';
@@ -144,8 +145,8 @@ export class Observer {
     const { shared } = this.#options;
     const isMember = shared.seen !== undefined;
     if (!isMember && shared.record?.kind !== 'record') return 'missing';
-    // `coordination` says whether maintenance mode is on. Until pgcm has read it from etcd, the record counts as
-    // 'unreadable', so that pgcm does not act on the record during maintenance.
+    // pgcm must not act on the record in maintenance mode. `coordination` says whether this mode is on. So treat the
+    // record as 'unreadable' until pgcm has also read `coordination` from etcd.
     const isKnown = shared.record !== undefined && shared.coordination !== undefined;
     if (!isKnown || !shared.hearsEtcd) return 'unreadable';
     if (shared.record.kind === 'missing') return 'untrusted';
@@ -262,8 +263,9 @@ export class Observer {
         ? 'lost'
         : 'works';
     }
-    // The member that the record names does not report itself as the primary. If its status report is up to date, the
-    // primary is lost. But a report that the member wrote before its promotion proves nothing.
+    // According to the record, `record.primary` is the primary, but no status report from that member confirms this.
+    // If the member's report is up to date, the primary is lost. But a report that the member wrote before its
+    // promotion proves nothing.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
     // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.

@@ -61,8 +61,8 @@ export class Members {
   /**
    * Adds new members from etcd's member list. Reads this list at most once a minute.
    *
-   * pgcm ignores the list if it lacks the URL that pgcm is connected to. In that case, pgcm probably reaches etcd
-   * through an etcd proxy or from another network, and could not connect to the listed URLs.
+   * The list must contain the URL of the current connection. If that URL is missing, pgcm probably reaches etcd through
+   * a proxy or from another network. The listed URLs may then be unreachable, so pgcm ignores the list.
    */
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     const current = this.#current;

@@ -193,8 +193,9 @@ describe('the failover lock', () => {
     await held.release(forever);
   });
 
-  it('as soon as a frozen holder resumes, it notices that it has lost the lock', async () => {
+  it('as soon as a frozen holder resumes, it notices that it has lost the lock', async (t) => {
     const relay = await Relay.to(servers.member(0).url);
+    t.after(() => relay.close());
     const theirs = child(SHORT, relay.url);
     await theirs.prints(/^held$/m);
     theirs.write('?\n');
@@ -213,7 +214,6 @@ describe('the failover lock', () => {
       /^held\nkept\nlost etcd .*: lease [0-9a-f]+ is lost: this process did not run/,
     );
     await ours.release(forever);
-    await relay.close();
   });
 
   it('if etcd is down, the holder treats the lock as lost before the lease can expire', async () => {

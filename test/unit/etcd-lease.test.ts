@@ -110,6 +110,16 @@ describe('a lease', () => {
     assert.match(String(lease.lost.reason), /did not run for 900ms/);
   });
 
+  it('names the frozen process as the reason, even if the timer for the next keep-alive fires first', async () => {
+    const etcd = new FakeLeases(() => new Promise(() => undefined));
+    const lease = await Lease.grant(etcd, 1, forever);
+    const { lost } = lease;
+    const start = performance.now();
+    while (performance.now() - start < 950);
+    await eventually(() => lost.aborted);
+    assert.match(String(lost.reason), /did not run for 900ms/);
+  });
+
   it('tells its listeners that it is lost, even if the expiry timer fires slightly early', async () => {
     // Timers count whole milliseconds, so a timer can fire a little early. Then the lease must start another timer.
     const etcd = new FakeLeases(() => new Promise(() => undefined));

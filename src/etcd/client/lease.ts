@@ -81,6 +81,8 @@ export class Lease {
     const { signal } = this.#stop;
     let delay = this.#ttl / 3;
     while ((await sleep(delay, signal)) === 'elapsed') {
+      // If this process was frozen, the lease may have run out during the sleep.
+      if (this.lost.aborted) return;
       const sentAt = monotonic();
       this.#lastError ||= 'no reply has arrived';
       try {
@@ -96,7 +98,6 @@ export class Lease {
         this.#lastError = describeError(error);
         delay = RETRY_DELAY;
       }
-      if (this.lost.aborted) return;
     }
   }
 

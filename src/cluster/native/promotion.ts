@@ -193,7 +193,10 @@ async function claimWith(
   const { record, revision } = requireRecord(reading);
   const older = known.map((one) => whyOlder(record, one)).find((why) => why !== undefined);
   if (older !== undefined) {
-    throw new PgcmError('conflict', `${older}. On the member whose data you want to keep, run: pgcm adopt NAME`);
+    throw new PgcmError(
+      'conflict',
+      `${older}. On the member whose data you want to keep, run: pgcm adopt NAME`,
+    );
   }
   if (!record.entitled.has(member)) {
     throw new PgcmError('conflict', `the record in etcd no longer says that ${member} has every commit`);

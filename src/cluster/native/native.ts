@@ -316,10 +316,11 @@ export class Native implements ClusterManager {
   }
 
   /**
-   * Starts the control loop once the cluster state has been read from etcd. That state shows whether the cluster is in
-   * maintenance mode, in which the loop must not touch PostgreSQL. If etcd does not answer and this host already
-   * belongs to the cluster, the loop starts anyway. Without etcd, the loop starts PostgreSQL only as a standby, which
-   * is always safe.
+   * Starts the control loop once the cluster state has been read from etcd. The state shows whether maintenance mode
+   * is on. In this mode, the loop must not touch PostgreSQL.
+   *
+   * A host that already belongs to the cluster starts the loop even if etcd does not answer. This is safe: without
+   * etcd, the loop starts PostgreSQL only as a standby.
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {

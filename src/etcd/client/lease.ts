@@ -29,6 +29,7 @@ export class Lease {
   #timer: NodeJS.Timeout | undefined;
   /** The lease counts as lost after this time on the monotonic clock. */
   #goodUntil: Milliseconds;
+  /** Why the last renewal is not confirmed. Empty if no renewal was sent since the last confirmation. */
   #lastError = '';
   #keeping: Promise<void> = Promise.resolve();
   readonly #onClosed = (): void => this.#lose('the etcd client was closed');

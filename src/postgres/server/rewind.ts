@@ -20,8 +20,8 @@ import { makeStandby } from './settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
 
 /**
- * How long to wait for a checkpoint on the primary. On a busy primary, the checkpoint can take longer than this limit,
- * even minutes. pgcm then retries the rewind later.
+ * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
+ * retries the rewind later.
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { asPostgres, missingInCluster } from '../../playground/cluster.js';
+import { nextSucceeds } from '../faults/quorum.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
@@ -139,6 +140,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
         /^[12]$/,
         `${node} has the wrong number of rows`,
       );
+    await nextSucceeds(cluster);
   });
 
   async function standby(node: string, value: 'on' | 'off'): Promise<void> {

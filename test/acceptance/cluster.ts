@@ -203,7 +203,7 @@ export class Cluster {
 
   /**
    * Starts the old primary if Pacemaker's stock pgsql agent has left it stopped. Then waits until the cluster is
-   * healthy.
+   * healthy, and ready for a switchover.
    */
   async heal(): Promise<void> {
     await rejoin(this.playground);
@@ -212,6 +212,18 @@ export class Cluster {
       every: 200,
       what: 'the cluster is healthy again',
     });
+    // pgcm refuses a switchover while Pacemaker lists a failed action. With pgcm's own agent, Pacemaker forgets a
+    // failed action after 10 s (failure-timeout). The cluster can be healthy again before that.
+    if (this.playground.agent === 'pgcm')
+      await eventually(async () => !(await this.#hasFailedAction()), {
+        limit: 60_000,
+        every: 200,
+        what: 'crm_mon shows no failed action',
+      });
+  }
+
+  async #hasFailedAction(): Promise<boolean> {
+    return (await this.output('pg01', 'crm_mon', '--output-as=xml')).includes('<failure ');
   }
 
   /** Starts, stops or restarts a service of a host. */

@@ -62,20 +62,9 @@ describe('failures in a cluster with Pacemaker', () => {
       );
       await load.untilAllRun(expiryLimit);
       await untilNothingIsLeft(cluster);
-      // Pacemaker may have tried a promotion while etcd was down, and recorded a failure. pgcm refuses a switchover
-      // until Pacemaker forgets this failure, which takes 10 s (failure-timeout).
-      await eventually(async () => !(await hasFailedActions()), {
-        limit: orphanLimit,
-        every: 500,
-        what: 'crm_mon shows no failed action',
-      });
       await nextSucceeds(cluster);
     });
   });
-
-  async function hasFailedActions(): Promise<boolean> {
-    return (await cluster.output('pg01', 'crm_mon', '--output-as=xml')).includes('<failure ');
-  }
 
   /** Whether PgBouncer has paused the database `app`. `paused` is the second-to-last column of SHOW DATABASES. */
   async function isPaused(bouncer: string): Promise<boolean> {

@@ -65,7 +65,7 @@ const PROTECT_PASSWORDS = `
  * - the role `pgcm_proxy`, for `pgcm proxy`
  * - the role `app` and the database `app`, for applications
  * - the function pgcm.clients. It selects the roles whose password hashes are copied to PgBouncer. An administrator
- *   can redefine the function to select other roles.
+ *   can redefine the function to select other roles. So pgcm never replaces a function that already exists.
  */
 export async function createRoles(
   system: System,
@@ -83,11 +83,15 @@ export async function createRoles(
     `${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
     ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
-    CREATE OR REPLACE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
-      LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-      AS $$ SELECT rolname, rolpassword FROM pg_authid
-            WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm'
-              AND rolpassword LIKE 'SCRAM-SHA-256$%' AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) $$;
+    DO $once$ BEGIN
+      IF to_regprocedure('pgcm.clients()') IS NULL THEN
+        CREATE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
+          LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+          AS $$ SELECT rolname, rolpassword FROM pg_authid
+                WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm'
+                  AND rolpassword LIKE 'SCRAM-SHA-256$%' AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) $$;
+      END IF;
+    END $once$;
     REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
     GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`,

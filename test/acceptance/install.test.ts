@@ -84,6 +84,22 @@ describe('the installation that the README describes', () => {
     assert.deepEqual(await state(), before);
   });
 
+  it("running pgcm init again keeps the administrator's own definition of pgcm.clients()", async () => {
+    const psql = 'runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1';
+    const run = async (statement: string): Promise<string> =>
+      (await hosts.check('pg01', `${psql} -c "${statement}"`)).trim();
+    await hosts.check('pg01', `${psql} -c "select pg_get_functiondef('pgcm.clients'::regproc)" >default.sql`);
+    await run(`create role private login password 'secret';
+      create or replace function pgcm.clients(out name text, out secret text) returns setof record
+        language sql security definer as 'select rolname, rolpassword from pg_authid where rolname = ''app'' '`);
+    try {
+      await hosts.check('pg01', 'pgcm init');
+      assert.equal(await run('select name from pgcm.clients()'), 'app');
+    } finally {
+      await hosts.check('pg01', `${psql} <default.sql`);
+    }
+  });
+
   /** Installs a new version of pgcm on all hosts, one after the other. */
   async function upgrade(): Promise<void> {
     const file = await newerPackage();

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { join } from 'node:path';
 import type { Playground } from './client.js';
 import { missingInCluster, type Missing } from './cluster.js';
+import { lookTimeoutMs } from './clusters/kind.js';
 import { clusterKinds, type ClusterName } from './clusters/kinds.js';
 import { messageOf, PlaygroundError } from './errors.js';
 import { nodeForHosts } from './host-node.js';
@@ -212,7 +213,8 @@ async function waitForCluster(
     const now = performance.now();
     if (now > deadline)
       throw new PlaygroundError(
-        `the cluster did not start within ${timeoutMs / 1000} s: \`up\` was still waiting for ${missing}`,
+        `the cluster did not start within ${timeoutMs / 1000} s: \`up\` was still waiting for ${missing}\n` +
+          (await describeHost(playground, 'pg01')),
       );
     if (missing !== said || now > saidAt + heartbeatMs) {
       log(`waiting for ${missing}`);
@@ -221,6 +223,24 @@ async function waitForCluster(
     // Polling takes CPU time away from the hosts, so sleep at least twice as long as the last poll took.
     await delay(Math.max(pollMs, 2 * (now - looked)), undefined, { signal });
   }
+}
+
+/**
+ * Describes the load, the network and the services of a host. A failed `up` deletes the playground with all its logs.
+ * So this text is often the only evidence, for example in CI.
+ */
+async function describeHost(playground: Playground, host: string): Promise<string> {
+  const commands = [
+    'echo "load: $(cat /proc/loadavg)"',
+    'ip -brief address',
+    'ip neighbour',
+    'python3 /opt/pgcm/docker/init.py ctl status',
+    'tail -n 4 /var/log/node/*.log /var/log/corosync/*.log 2>/dev/null | cut -c 1-300',
+  ];
+  const state = await playground
+    .exec(host, ['sh', '-c', `exec 2>&1; ${commands.join('; ')}`], { timeoutMs: lookTimeoutMs })
+    .then(({ stdout }) => stdout.trimEnd(), messageOf);
+  return `The state of ${host}:\n${state}`;
 }
 
 /** @throws PlaygroundError if a host is off. Such a host does not come back by itself, so waiting is useless. */

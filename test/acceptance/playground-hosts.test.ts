@@ -97,6 +97,15 @@ test('`down` aborts an `up` command that is still running', async () => {
   await assertUnchanged(before, 'after down');
 });
 
+test('if the cluster does not start in time, the error describes the first host', async () => {
+  const before = lookAtMachine(ours);
+  await assert.rejects(
+    Playground.up({ name: 'one', nodes: 1, apps: 0, timeoutMs: 0 }),
+    /did not start within 0 s.*The state of pg01:.*load: \d.*eth0.*10\.77\.0\.11/s,
+  );
+  await assertUnchanged(before, 'after a failed up');
+});
+
 test('two playgrounds run at the same time', async (t) => {
   const before = lookAtMachine(ours);
   // The tests disconnect and kill hosts. Disable fencing, so that Pacemaker does not react by fencing these hosts.

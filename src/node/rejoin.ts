@@ -46,8 +46,8 @@ export class Rejoin {
   }
 
   /**
-   * The callback `pass` checks the failover lock in etcd, and throws if the rejoin must not proceed. `run` calls `pass`
-   * at the beginning, and again right before the request to start PostgreSQL.
+   * @param pass checks the failover lock in etcd, and throws if the rejoin must stop. It is called at the beginning,
+   * and again right before the request to start PostgreSQL.
    * @throws PgcmError with the code `lock-lost` if the calling switchover has lost the lock, or if another one holds it
    * @throws PgcmError with the code `timed-out` if PostgreSQL did not start streaming in time
    */

@@ -263,9 +263,8 @@ export class Observer {
         ? 'lost'
         : 'works';
     }
-    // According to the record, `record.primary` is the primary, but no status report from that member confirms this.
-    // If the member's report is up to date, the primary is lost. But a report that the member wrote before its
-    // promotion proves nothing.
+    // The record names a primary, but that member does not report itself as the primary. If its report is up to date,
+    // the primary is lost. A report from before the member's promotion proves nothing.
     const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
     if (isCurrent) return 'lost';
     // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.

@@ -17,6 +17,18 @@ export interface HaproxyServer {
   stop(): Promise<void>;
 }
 
+/**
+ * After each start or reload, HAProxy prints "Loading success", and then restarts its master process. Until that is
+ * done, HAProxy ignores the reload signal SIGUSR2. So the script waits until the master has a handler for this signal.
+ * SIGUSR2 is the bit 0x800 in SigCgt, the mask of handled signals.
+ */
+function reloadScript(pid: number): string {
+  return `#!/bin/sh
+while grep -q '^SigCgt:.*[0-7]..$' /proc/${pid}/status; do sleep 0.01; done
+exec kill -USR2 ${pid}
+`;
+}
+
 /** Prepares an HAProxy in a temporary folder, but does not start it. The test must write the config file first. */
 export function haproxyServer(): HaproxyServer {
   const folder = serverFolder('haproxy');
@@ -33,12 +45,11 @@ export function haproxyServer(): HaproxyServer {
     start: async () => {
       const started = new ServerProcess(HAPROXY, ['-W', '-f', file]);
       server = started;
-      // Wait until HAProxy is ready. During startup, the reload signal (SIGUSR2) would kill it.
       await eventually(() => started.output.includes('Loading success'), {
         limit: 10_000,
         what: 'HAProxy is running',
       });
-      writeFileSync(script, `#!/bin/sh\nexec kill -USR2 ${started.pid}\n`);
+      writeFileSync(script, reloadScript(started.pid));
       chmodSync(script, 0o755);
       giveToServer(script, 0o755);
     },

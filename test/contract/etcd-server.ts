@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { eventually } from '../support/eventually.js';
+import { freePort } from './server-process.js';
 
 /** PEM files, for the etcd members and for etcdctl. */
 export interface ServerTls {
@@ -36,7 +36,7 @@ export class EtcdServers {
   /** Starts the members, and waits until they answer. The test must call `stop()` in its `after` hook. */
   static async start({ members: count = 1, tls }: EtcdServersOptions = {}): Promise<EtcdServers> {
     const folder = await mkdtemp(join(tmpdir(), 'pgcm-etcd-'));
-    const ports = await freePorts(count * 2);
+    const ports = await Promise.all(Array.from({ length: count * 2 }, freePort));
     const scheme = tls === undefined ? 'http' : 'https';
     const places = Array.from({ length: count }, (_, i) => ({
       name: `m${i + 1}`,
@@ -277,17 +277,3 @@ const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
-
-/** Returns `count` distinct ports that are currently free. */
-async function freePorts(count: number): Promise<readonly number[]> {
-  const servers = await Promise.all(
-    Array.from({ length: count }, async () => {
-      const server = createServer();
-      await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-      return server;
-    }),
-  );
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
-}

@@ -4,7 +4,12 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Finds a TCP port that is currently free on 127.0.0.1. */
+const returnedPorts = new Set<number>();
+
+/**
+ * Finds a TCP port that is currently free on 127.0.0.1. Never returns the same port twice, because the server for an
+ * earlier port may not listen yet.
+ */
 export async function freePort(): Promise<number> {
   const server = createServer();
   await new Promise<void>((resolve, reject) => {
@@ -13,6 +18,8 @@ export async function freePort(): Promise<number> {
   const address = server.address();
   await new Promise((resolve) => server.close(resolve));
   if (address === null || typeof address === 'string') throw new Error('the system assigned no TCP port');
+  if (returnedPorts.has(address.port)) return freePort();
+  returnedPorts.add(address.port);
   return address.port;
 }
 

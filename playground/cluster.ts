@@ -35,6 +35,7 @@ export async function missingInCluster(playground: Playground): Promise<Missing>
   if (primary === undefined) return 'a primary';
   return (
     (await missingReplication(playground, view, primary, nodes.length - 1)) ??
+    (await missingConnections(playground, view.standbys)) ??
     (await missingEtcd(playground, primary, nodes)) ??
     (await missingBouncers(playground, primary))
   );
@@ -61,6 +62,15 @@ async function missingReplication(
   // checked.
   if (standbys > 0 && !view.promotable.some((name) => name !== primary.name))
     return 'the cluster manager to allow the promotion of a standby';
+  return undefined;
+}
+
+/** After a rewind, a standby streams before it accepts connections. It first has to reach a consistent state. */
+async function missingConnections(playground: Playground, standbys: readonly string[]): Promise<Missing> {
+  for (const name of standbys) {
+    const result = await playground.exec(name, asPostgres('pg_isready'), { timeoutMs: lookTimeoutMs });
+    if (result.status !== 0) return `PostgreSQL on ${name} to accept connections (${lastLine(result)})`;
+  }
   return undefined;
 }
 

@@ -40,6 +40,7 @@ describe("pgcm's own resource agent without fencing", () => {
       every: 200,
       what: 'the cluster has fully recovered on its own',
     });
+    await cluster.untilReplayed();
     for (const node of cluster.nodes)
       assert.equal(
         await sql(node, "SELECT string_agg(id::text, ',' ORDER BY id) FROM kept"),

@@ -73,6 +73,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
     await whole();
     assert.ok((await record()).counter > counter);
     assert.equal((await record()).primary, await cluster.primary());
+    await cluster.untilReplayed();
     for (const node of cluster.nodes)
       assert.equal(
         await sql(node, 'SELECT count(*) FROM kept'),
@@ -134,6 +135,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
     });
     for (const node of others) await standby(node, 'off');
     await whole();
+    await cluster.untilReplayed();
     for (const node of cluster.nodes)
       assert.match(
         await sql(node, 'SELECT count(*) FROM kept'),

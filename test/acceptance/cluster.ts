@@ -161,6 +161,20 @@ export class Cluster {
     return this.output(await this.primary(), ...asPostgres('psql', '-XAtc', sql));
   }
 
+  /** Waits until both standbys have replayed the WAL that the primary has now. Call this before you read from them. */
+  async untilReplayed(): Promise<void> {
+    const primary = await this.primary();
+    const sql = (query: string): Promise<string> =>
+      this.output(primary, ...asPostgres('psql', '-XAtc', query));
+    const position = await sql('select pg_current_wal_flush_lsn()');
+    const count = `select count(*) from pg_stat_replication where replay_lsn >= '${position}'`;
+    await eventually(async () => (await sql(count)) === '2', {
+      limit: 60_000,
+      every: 100,
+      what: `both standbys have replayed the WAL up to ${position}`,
+    });
+  }
+
   async timeline(node: string): Promise<number> {
     const sql = "select ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int";
     return Number(await this.output(node, ...asPostgres('psql', '-XAtc', sql)));

@@ -119,10 +119,13 @@ export class SuperviseNode implements NodeService {
     signal: AbortSignal,
   ): Promise<Located> {
     const { manager, gate, onPrepared, onDemotion, log } = this.#parts;
-    const [granted, { target, isHere }] = await Promise.all([
-      gate.open(mandate ?? 'unnamed-run', signal),
-      this.#target(member, signal),
-    ]);
+    // Clients are paused, so check the lock and choose the target in parallel. If both fail, report the lock.
+    const checking = gate.open(mandate ?? 'unnamed-run', signal);
+    const choosing = this.#target(member, signal).catch(async (error: unknown) => {
+      await checking;
+      throw error;
+    });
+    const [granted, { target, isHere }] = await Promise.all([checking, choosing]);
     log.info(
       events.clientsMigrate,
       { target: target.name, address: target.address, switchover: mandate?.switchover },

@@ -265,6 +265,14 @@ describe('supervise as the server of the failover API', () => {
     assert.equal(demotions, 1, 'onDemotion must be called only on the node of the primary');
   });
 
+  it('reports a lost lock to a move request, even if the cluster manager fails before etcd answers', async () => {
+    manager.localName = () => Promise.reject(new PgcmError('unavailable', 'the cluster manager is down'));
+    await assert.rejects(node.migrate(undefined, mandate, never), isCode('unavailable'));
+    check.owner = { ...mandate, switchover: 'another' };
+    check.slow = 20;
+    await assert.rejects(node.migrate(undefined, mandate, never), isCode('lock-lost'));
+  });
+
   it('if the last check of the lock is more than 1 s old, checks the lock again before moving the primary', async () => {
     check.slow = 1_050;
     check.meanwhile = () => (check.owner = { ...mandate, switchover: 'another' });

@@ -119,7 +119,8 @@ export class SuperviseNode implements NodeService {
     signal: AbortSignal,
   ): Promise<Located> {
     const { manager, gate, onPrepared, onDemotion, log } = this.#parts;
-    // Clients are paused, so check the lock and choose the target in parallel. If both fail, report the lock.
+    // Clients are paused, so check the lock and choose the target in parallel.
+    // If both fail, the caller gets the error from the lock check.
     const checking = gate.open(mandate ?? 'unnamed-run', signal);
     const choosing = this.#target(member, signal).catch(async (error: unknown) => {
       await checking;

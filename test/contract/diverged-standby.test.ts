@@ -9,13 +9,20 @@ import { EtcdEntitlementStore } from '../../src/etcd/stores/entitlement-store.js
 import { PostgresReplication } from '../../src/postgres/sync/replication.js';
 import { ReplicationManager } from '../../src/postgres/sync/replication-manager.js';
 import { FakeLog } from '../fakes/log.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { Relay } from './relay.js';
 
 export const onlyInFullRun =
   'it checks a rare case: a standby keeps reconnecting, and each connection lasts only a few milliseconds';
+
+/**
+ * The protocol message with which a standby ends streaming. The diverged standby sends it about 1 ms after it starts to
+ * stream, so polling rarely sees this standby. While the relay holds the message back, the standby stays visible.
+ */
+const COPY_DONE = 'c\0\0\0\x04';
 
 /**
  * The old primary's last WAL records reached the standby pg03, but not the standby pg02. Then pg02 was promoted. Now
@@ -27,6 +34,8 @@ describe('a standby with WAL that the new primary lacks', () => {
   let primary: PostgresServer;
   let standby: PostgresServer;
   let client: Client;
+  /** The diverged standby connects to the primary through this relay. */
+  let relay: Relay;
   let cleanups: (() => Promise<unknown>)[];
 
   before(async () => {
@@ -66,6 +75,8 @@ describe('a standby with WAL that the new primary lacks', () => {
     client = await primary.connect();
     cleanups.push(() => client.end());
     await client.query(`SELECT pg_create_physical_replication_slot('pg03')`);
+    relay = await Relay.to(`tcp://127.0.0.1:${primary.port}`);
+    cleanups.push(() => relay.close());
   });
   afterEach(async () => {
     for (const cleanup of cleanups.reverse()) await cleanup();
@@ -98,14 +109,14 @@ describe('a standby with WAL that the new primary lacks', () => {
     await client.query(`ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (pg03)'`);
     await client.query('SELECT pg_reload_conf()');
     await eventually(async () => (await valueOf(client, 'SHOW synchronous_standby_names')) !== '');
-    await follow(standby, primary, 'pg03');
+    await follow(standby, relay, 'pg03');
     await client.query('CREATE TABLE only_here (n int)');
     assert.equal(await ask(standby, `SELECT to_regclass('only_here')::text`), null);
     // pgcm can detect the divergence, because the standby reports more WAL than the primary has sent.
+    relay.holdFrom(COPY_DONE);
     await eventually(
       async () =>
         (await valueOf(client, 'SELECT bool_and(flush_lsn > sent_lsn) FROM pg_stat_replication')) === true,
-      { every: 0 },
     );
   });
 
@@ -145,14 +156,18 @@ describe('a standby with WAL that the new primary lacks', () => {
       return running;
     });
 
-    await follow(standby, primary, 'pg03');
-    await attempts(20, async () => {
+    const isKeptOut = async (): Promise<void> => {
       assert.equal(await entitled(), 'pg02');
       assert.equal(await valueOf(client, 'SHOW synchronous_standby_names'), '');
-    });
+    };
     const refusals = (): number =>
       log.of(events.standbyRefused).filter((line) => line['standby'] === 'pg03').length;
+    const deliver = relay.holdFrom(COPY_DONE);
+    await follow(standby, relay, 'pg03');
     await eventually(() => refusals() > 0);
+    await stays(() => isKeptOut().then(() => true), 500);
+    deliver();
+    await attempts(20, isKeptOut);
 
     await client.query(`SELECT pg_create_physical_replication_slot('pg01')`);
     const healthy = await startPostgres({ standbyOf: primary });
@@ -172,7 +187,11 @@ describe('a standby with WAL that the new primary lacks', () => {
 });
 
 /** Makes `server` stream from `primary` over TCP, like a standby on another host. */
-async function follow(server: PostgresServer, primary: PostgresServer, name: string): Promise<void> {
+async function follow(
+  server: PostgresServer,
+  primary: { readonly port: number },
+  name: string,
+): Promise<void> {
   const conninfo = `host=127.0.0.1 port=${primary.port} user=postgres application_name=${name}`;
   await ask(server, `ALTER SYSTEM SET primary_conninfo = '${conninfo}'`);
   await ask(server, `ALTER SYSTEM SET primary_slot_name = '${name}'`);

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { etcdMembers } from '../../bench/etcd-members.js';
 import { Playground, type UpOptions } from '../../playground/client.js';
 import { PlaygroundError } from '../../playground/errors.js';
 import { asPostgres, look, missingInCluster, type ClusterView } from '../../playground/cluster.js';
@@ -98,6 +99,31 @@ export class Cluster {
 
   etcdctl(...args: string[]): Promise<string> {
     return this.output('client01', 'env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, ...args);
+  }
+
+  /** Whether every etcd member answers a read. A member can do so only if it follows the current leader. */
+  async isEtcdHealthy(): Promise<boolean> {
+    const health = ['env', 'ETCDCTL_API=3', 'etcdctl', ENDPOINTS, 'endpoint', 'health'];
+    return (await this.run('client01', ...health)).status === 0;
+  }
+
+  /**
+   * Waits until the etcd leader of a native cluster will stay where it is. Call this before you write with etcdctl,
+   * because etcd drops writes while its leader changes. A member that starts late can force an election. And
+   * `pgcm supervise` moves the leader off the primary's host within 5 s.
+   */
+  async untilEtcdLeaderStays(): Promise<void> {
+    const primary = await this.primary();
+    const stays = async (): Promise<boolean> => {
+      if (!(await this.isEtcdHealthy())) return false;
+      const members = await etcdMembers(this.playground);
+      return members.some(({ host, isLeader }) => isLeader && host.name !== primary);
+    };
+    await eventually(stays, {
+      limit: 60_000,
+      every: 100,
+      what: `all etcd members are healthy, and the leader is not on the primary ${primary}`,
+    });
   }
 
   key(): Promise<string> {

@@ -125,10 +125,13 @@ describe('a daemon whose dependency fails', () => {
     );
     assert.equal(await cluster.leadsTo('app01'), cluster.addressOf(primary));
     for (const name of cluster.nodes) await cluster.service(name, 'start', 'etcd');
-    await eventually(async () => (await cluster.key().catch(() => '')) !== '', {
-      ...{ limit: 20_000, every: 100, what: 'etcd answers again' },
-    });
-    await cluster.etcdctl('del', '/master');
+    // A restarted etcd may answer a read, and then drop a write in a second election. So wait for the write itself.
+    const deleted = (): Promise<boolean> =>
+      cluster.etcdctl('del', '/master').then(
+        () => true,
+        () => false,
+      );
+    await eventually(deleted, { limit: 20_000, every: 100, what: 'etcd accepts writes again' });
     await eventually(async () => (await cluster.key()) === cluster.addressOf(primary), RIGHT_AGAIN);
     await assertStayedUp();
   });

@@ -55,7 +55,7 @@ it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and t
     await delay(statementEveryMs);
   }
   await Promise.all(cluster.nodes.map((node) => cluster.service(node, 'start', 'etcd')));
-  const { back, published, revision } = await publishAgain(cluster.addressOf(primary));
+  const { published, revision } = await publishAgain(cluster.addressOf(primary));
 
   await eventually(async () => (await acknowledged(revision)).length === bouncers.length, {
     limit: 30_000,
@@ -67,7 +67,7 @@ it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and t
     every: 200,
     what: 'every proxy is registered again',
   });
-  const registered = Math.max(...(await registrations(bouncers)).map((at) => (at ?? 0) - back));
+  const registered = Math.max(...(await registrations(bouncers)).map((at) => (at ?? 0) - published));
   const applied = Math.max(...(await Promise.all(bouncers.map((one) => appliedAt(one, revision)))));
   t.diagnostic(
     `Clients ran ${statements} statements during the outage, and the slowest statement took ${Math.round(longest)} ms. ` +
@@ -127,26 +127,22 @@ function fileOf(host: string): Promise<string> {
 
 /**
  * Writes the route (the address of the primary) as soon as etcd accepts writes again. The route is the same as before
- * the outage. Returns two timestamps: `back` (etcd accepted writes again) and `published` (the route was written).
- * The logs use the same clock, so their timestamps can be compared with these two.
+ * the outage. Returns the time of this write. The logs use the same clock, so their timestamps can be compared with it.
  */
-async function publishAgain(address: string): Promise<{ back: number; published: number; revision: bigint }> {
+async function publishAgain(address: string): Promise<{ published: number; revision: bigint }> {
   const etcdctl = `env ETCDCTL_API=3 etcdctl --endpoints=${cluster.nodes
     .map((node) => `${cluster.addressOf(node)}:2379`)
     .join(',')} --command-timeout=1s`;
-  const script = [
-    `until ${etcdctl} put /is-etcd-there yes >/dev/null 2>&1; do sleep 0.02; done`,
-    'date +%s%3N',
-    `${etcdctl} put /master ${address} -w json`,
-    'date +%s%3N',
-  ].join('\n');
+  const script = [`until ${etcdctl} put /master ${address} -w json; do sleep 0.02; done`, 'date +%s%3N'].join(
+    '\n',
+  );
   const { stdout, stderr, status } = await cluster.playground.exec('client01', ['sh', '-ec', script], {
     timeoutMs: 60_000,
   });
   assert.equal(status, 0, `the route could not be written after the outage: ${stderr}`);
-  const [back = '', answer = '', published = ''] = stdout.trim().split('\n');
+  const [answer = '', published = ''] = stdout.trim().split('\n');
   const { revision } = (JSON.parse(answer) as { header: { revision: number } }).header;
-  return { back: Number(back), published: Number(published), revision: BigInt(revision) };
+  return { published: Number(published), revision: BigInt(revision) };
 }
 
 /** Returns the proxies that have applied this revision of the route, or a later one. */

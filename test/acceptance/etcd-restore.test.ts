@@ -25,13 +25,16 @@ it('a switchover works after etcd is restored from a backup, without restarting 
   const marks = new Map<string, number>();
   for (const name of cluster.bouncers) marks.set(name, await cluster.logMark(name, 'pgcm-proxy'));
 
+  await cluster.untilEtcdLeaderStays();
   const backup = await backUpEtcd(cluster, 'pg01');
   // Raise the revision of etcd far above that of the backup. The restore then makes the revision jump back. The next
   // switchover publishes a new route (the primary's address). This route has a lower revision than the previous route,
   // so it looks outdated. The proxies must accept it anyway.
   const write = 'for i in $(seq 200); do ETCDCTL_API=3 etcdctl put /other $i; done';
-  const { status } = await cluster.playground.exec('pg01', ['sh', '-ec', write], { timeoutMs: 180_000 });
-  assert.equal(status, 0);
+  const { status, stderr } = await cluster.playground.exec('pg01', ['sh', '-ec', write], {
+    timeoutMs: 180_000,
+  });
+  assert.equal(status, 0, `etcdctl could not write on pg01: ${stderr}`);
   await cluster.putKey(cluster.addressOf(primary));
   await restoreEtcd(cluster, backup);
 

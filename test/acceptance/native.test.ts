@@ -29,6 +29,7 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
     const { data } = playground.postgres;
     const primary = await cluster.primary();
     const others = cluster.nodes.filter((node) => node !== primary);
+    await cluster.untilEtcdLeaderStays();
     for (const node of others) {
       await cluster.service(node, 'stop', 'pgcm-supervise');
       await cluster.output(node, 'sh', '-ec', `kill -QUIT "$(head -n 1 ${data}/postmaster.pid)"`);

@@ -64,6 +64,7 @@ describe('pgcm failover on a real cluster', () => {
      * writing an etcd key with an empty value.
      */
     const withLock = async (work: () => Promise<void>): Promise<void> => {
+      await cluster.untilEtcdLeaderStays();
       const granted = await cluster.etcdctl('lease', 'grant', '120');
       const [, lease = ''] = /^lease (\w+) granted/.exec(granted) ?? [];
       await cluster.etcdctl('put', `--lease=${lease}`, `/master/${lease}`, '');
@@ -229,6 +230,7 @@ describe('pgcm failover on a real cluster', () => {
 
     it('during the wait for the lock, nothing changes', async () => {
       const old = await cluster.primary();
+      await cluster.untilEtcdLeaderStays();
       const lease = /lease (\w+) granted/.exec(await cluster.etcdctl('lease', 'grant', '60'))?.[1] ?? '';
       await cluster.etcdctl('put', `/master/${lease}`, '', `--lease=${lease}`);
       const run = await failover();

@@ -8,15 +8,6 @@ export const leaseLimit = 15_000;
 /** The time that `pgcm supervise` may take to clean up after `pgcm failover` is killed. */
 export const orphanLimit = 60_000;
 
-const health = [
-  'env',
-  'ETCDCTL_API=3',
-  'etcdctl',
-  '--endpoints=10.77.0.11:2379,10.77.0.12:2379,10.77.0.13:2379',
-  'endpoint',
-  'health',
-];
-
 /** Stops two of three etcd members. */
 export async function loseQuorum(cluster: Cluster): Promise<void> {
   for (const node of ['pg02', 'pg03']) {
@@ -27,7 +18,7 @@ export async function loseQuorum(cluster: Cluster): Promise<void> {
 
 export async function regainQuorum(cluster: Cluster): Promise<void> {
   for (const node of ['pg02', 'pg03']) await cluster.service(node, 'start', 'etcd');
-  await eventually(async () => (await cluster.run('client01', ...health)).status === 0, {
+  await eventually(() => cluster.isEtcdHealthy(), {
     limit: 60_000,
     every: 500,
     what: 'etcd is healthy again',

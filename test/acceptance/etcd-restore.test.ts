@@ -36,6 +36,17 @@ it('a switchover works after etcd is restored from a backup, without restarting 
   });
   assert.equal(status, 0, `etcdctl could not write on pg01: ${stderr}`);
   await cluster.putKey(cluster.addressOf(primary));
+  // A proxy can notice the restore only if it has seen a revision that the backup lacks.
+  const { kvs } = JSON.parse(await cluster.etcdctl('get', '/master', '-w', 'json')) as {
+    kvs: [{ mod_revision: number }];
+  };
+  for (const [name, mark] of marks) {
+    const applied = async (): Promise<boolean> =>
+      (await cluster.logSince(name, 'pgcm-proxy', mark)).some(
+        ({ event, revision }) => event === 'route.applied' && Number(revision) >= kvs[0].mod_revision,
+      );
+    await eventually(applied, { every: 100, what: `the proxy of ${name} has applied the newest route` });
+  }
   await restoreEtcd(cluster, backup);
 
   for (const [name, mark] of marks) {

@@ -119,8 +119,8 @@ export class SuperviseNode implements NodeService {
     signal: AbortSignal,
   ): Promise<Located> {
     const { manager, gate, onPrepared, onDemotion, log } = this.#parts;
-    // Clients are paused, so check the lock and choose the target in parallel.
-    // If both fail, the caller gets the error from the lock check.
+    // Clients are waiting. To save time, check the lock and choose the target in parallel.
+    // If both steps fail, the caller gets the error about the lock.
     const checking = gate.open(mandate ?? 'unnamed-run', signal);
     const choosing = this.#target(member, signal).catch(async (error: unknown) => {
       await checking;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { Client } from 'pg';
@@ -7,6 +7,7 @@ import { hasCode } from '../../src/domain/errors.js';
 import { formatPosition } from '../../src/domain/wal-position.js';
 import { PAUSED_COMMAND } from '../../src/postgres/server/settings.js';
 import { eventually } from '../support/eventually.js';
+import type { Member } from './server-member.js';
 import { type ManagedMember, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -14,6 +15,41 @@ becomeServerUser();
 const never = new AbortController().signal;
 const STREAMING = `SELECT count(*)::int FROM pg_stat_replication WHERE state = 'streaming'`;
 const COMMITS_THAT_WAIT = `SELECT count(*)::int FROM pg_stat_activity WHERE wait_event = 'SyncRep'`;
+const STARTUP_WAITS = `SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'`;
+
+/** An empty WAL archive. It records the calls of its restore_command, and can keep a call running. */
+class Archive {
+  readonly command: string;
+  readonly #folder: string;
+
+  constructor({ folder }: Member) {
+    this.#folder = folder;
+    const script = `
+      cd ${folder}
+      echo "$1" >> calls
+      case "$1" in *.history) exit 1 ;; esac
+      while [ -e hold ]; do touch held; sleep 0.01; done
+      exit 1`;
+    writeFileSync(join(folder, 'restore'), script);
+    this.command = `sh ${folder}/restore %f`;
+  }
+
+  /** The files that PostgreSQL has asked for. */
+  calls(): string[] {
+    return readFileSync(join(this.#folder, 'calls'), 'utf8').trim().split('\n');
+  }
+
+  /** Waits until PostgreSQL asks for a WAL segment. That call runs until `release`. */
+  async holdNextCall(): Promise<void> {
+    rmSync(join(this.#folder, 'held'), { force: true });
+    writeFileSync(join(this.#folder, 'hold'), '');
+    await eventually(() => existsSync(join(this.#folder, 'held')));
+  }
+
+  release(): void {
+    rmSync(join(this.#folder, 'hold'));
+  }
+}
 
 describe('promoting the local PostgreSQL', () => {
   let members: Members;
@@ -105,15 +141,13 @@ describe('promoting the local PostgreSQL', () => {
     assert.equal(await three.member.ask('SELECT pg_postmaster_start_time()::text'), pid);
   });
 
-  it('a long query on the standby does not delay the promotion, and idle clients stay connected', async () => {
-    const two = await pair();
+  const promotesDespiteLongQuery = async (two: ManagedMember): Promise<void> => {
     const [reader, idle] = [await connect(two), await connect(two)];
     await reader.query('BEGIN ISOLATION LEVEL REPEATABLE READ');
     await reader.query('SELECT count(*) FROM t');
     await one.member.ask('DELETE FROM t');
     await one.member.ask('VACUUM t');
-    const waits = `SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'`;
-    await eventually(async () => String(await two.member.ask(waits)).startsWith('RecoveryConflict'));
+    await eventually(async () => String(await two.member.ask(STARTUP_WAITS)).startsWith('RecoveryConflict'));
     const began = performance.now();
     await two.server.promote(3, never);
     // pgcm must terminate the reader's session, or the promotion would wait for 30 s (max_standby_streaming_delay).
@@ -121,27 +155,56 @@ describe('promoting the local PostgreSQL', () => {
     await assert.rejects(reader.query('SELECT 1'));
     await idle.query('SELECT 1');
     await idle.end();
+  };
+
+  it('a long query on the standby does not delay the promotion, and idle clients stay connected', async () => {
+    await promotesDespiteLongQuery(await pair());
   });
 
-  it('a slow restore_command is disabled for the duration of a promotion', async () => {
-    if (Number(await one.member.ask('SHOW server_version_num')) < 140_000) return;
-    const command = `test -e ${one.member.folder}/slow && sleep 20; false`;
-    const quoted = `'${command}'`;
+  it('restore_command does not run during the promotion of a streaming standby', async () => {
+    const two = await pair();
+    const archive = new Archive(two.member);
+    await two.member.ask(`ALTER SYSTEM SET restore_command = '${archive.command}'`);
+    await two.server.stop('immediate', never);
+    await two.server.start(one.member.upstream, never);
+    await one.member.ask('CREATE TABLE later (n int)');
+    await two.member.catchesUpWith(one.member);
+    const earlier = archive.calls();
+    assert.notDeepEqual(earlier, []);
+    await two.server.promote(3, never);
+    assert.deepEqual(archive.calls(), earlier);
+  });
+
+  it('if restore_command is running when a promotion begins, it does not run again, and is enabled afterwards', async () => {
+    const archive = new Archive(one.member);
     for (const timeline of [2, 3]) {
       // The first iteration sets restore_command in postgresql.conf, and the second in postgresql.auto.conf.
-      if (timeline === 2) one.member.configure(`restore_command = ${quoted}`);
-      else await one.member.ask(`ALTER SYSTEM SET restore_command = ${quoted}`);
+      if (timeline === 2) one.member.configure(`restore_command = '${archive.command}'`);
+      else await one.member.ask(`ALTER SYSTEM SET restore_command = '${archive.command}'`);
       await one.server.stop('immediate', never);
       await one.server.start(undefined, never);
-      assert.equal(await one.member.ask('SHOW restore_command'), command);
-      writeFileSync(join(one.member.folder, 'slow'), '');
-      const began = performance.now();
-      await one.server.promote(timeline, never);
-      assert.ok(performance.now() - began < 15_000);
-      rmSync(join(one.member.folder, 'slow'));
+      assert.equal(await one.member.ask('SHOW restore_command'), archive.command);
+      await eventually(async () => (await one.member.ask(STARTUP_WAITS)) === 'RecoveryRetrieveRetryInterval');
+      await archive.holdNextCall();
+      const earlier = archive.calls();
+      const promotion = one.server.promote(timeline, never);
+      try {
+        await eventually(async () => (await one.member.ask('SHOW restore_command')) !== archive.command);
+      } finally {
+        archive.release();
+      }
+      await promotion;
+      assert.deepEqual(archive.calls(), earlier);
       await members.removeBarrier(one.member);
-      await eventually(async () => (await one.member.ask('SHOW restore_command')) === command);
+      await eventually(async () => (await one.member.ask('SHOW restore_command')) === archive.command);
     }
+  });
+
+  it('a long query does not delay the promotion of a standby that has a restore_command', async () => {
+    const two = await pair();
+    await two.member.ask(`ALTER SYSTEM SET restore_command = 'false'`);
+    await two.member.ask('SELECT pg_reload_conf()');
+    await promotesDespiteLongQuery(two);
   });
 
   it('if an interrupted promotion has left restore_command disabled, the next start enables it again', async () => {

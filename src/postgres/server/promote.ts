@@ -9,10 +9,15 @@ import { placeOf, textOf, withConnection, WRITTEN_TIMELINE, type Connection } fr
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
-import { pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js';
+import { isRestoreCommandPaused, pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
+/**
+ * How long pgcm waits until PostgreSQL has stopped using restore_command. After that, pgcm promotes anyway. Such a
+ * promotion is slower, but just as safe.
+ */
+const PAUSE_LIMIT: Milliseconds = 30_000;
 /**
  * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this. An
  * earlier check would be useless, and its query would slow the promotion down.
@@ -58,9 +63,17 @@ export async function promote(
   const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
     if (await isInRecovery(connection)) {
       await reserveTimelines(dataDirectory, timeline);
-      await pauseRestoreCommand(connection);
+      if (await pauseRestoreCommand(connection)) {
+        const end = monotonic() + PAUSE_LIMIT;
+        await waitForRecovery(
+          connection,
+          on,
+          async () => monotonic() > end || isRestoreCommandPaused(connection),
+        );
+      }
       await connection.query('SELECT pg_promote(false)');
-      await untilPromoted(connection, on);
+      await sleep(FIRST_POLL_DELAY, on);
+      await waitForRecovery(connection, on, async () => !(await isInRecovery(connection)));
     }
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
@@ -111,10 +124,14 @@ async function isInRecovery(connection: Connection): Promise<boolean> {
   return row?.['recovery'] === true;
 }
 
-async function untilPromoted(connection: Connection, signal: AbortSignal): Promise<void> {
-  await sleep(FIRST_POLL_DELAY, signal);
+/** Waits until `isDone` returns true. Meanwhile, terminates the queries that block recovery. */
+async function waitForRecovery(
+  connection: Connection,
+  signal: AbortSignal,
+  isDone: () => Promise<boolean>,
+): Promise<void> {
   let endBlockersAt = monotonic() + BLOCKER_GRACE;
-  while (await isInRecovery(connection)) {
+  while (!(await isDone())) {
     if (monotonic() > endBlockersAt) {
       await connection.query(END_BLOCKERS);
       endBlockersAt = monotonic() + BLOCKER_GRACE;

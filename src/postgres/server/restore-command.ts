@@ -8,16 +8,39 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
  * pgcm writes the replacement to postgresql.auto.conf. If the real command is set in the same file, it would be lost.
  * So pgcm keeps the real command as a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can
  * put the real command back, even if pgcm was killed during the promotion.
+ * @returns false if there is no command to replace
  */
-export async function pauseRestoreCommand(connection: Connection): Promise<void> {
+export async function pauseRestoreCommand(connection: Connection): Promise<boolean> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
   const [shown] = await connection.query('SHOW restore_command');
-  if (textOf(shown?.['restore_command']) === '') return;
+  if (textOf(shown?.['restore_command']) === '') return false;
   const row = await commandOf(connection);
   const command = textOf(row?.['setting']);
-  if (command === '' || command.startsWith(PAUSED_COMMAND)) return;
-  const kept = row?.['is_own'] === true ? command : '';
-  await setWhileRunning(connection, { restore_command: PAUSED_COMMAND + kept });
+  if (command === '') return false;
+  if (!command.startsWith(PAUSED_COMMAND)) {
+    const kept = row?.['is_own'] === true ? command : '';
+    await setWhileRunning(connection, { restore_command: PAUSED_COMMAND + kept });
+  }
+  return true;
+}
+
+/** PostgreSQL's startup process applies a pending reload at the end of each of these waits. */
+const RELOADING_WAITS = `'RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryPause', 'RecoveryApplyDelay'`;
+
+/**
+ * Tells whether a promotion would use the replacement that `pauseRestoreCommand` has set.
+ *
+ * The startup process runs restore_command. If a reload and a promotion both arrive during a call, it promotes first,
+ * and so calls the real command three more times. This is common: a standby calls the command as soon as it loses its
+ * primary.
+ */
+export async function isRestoreCommandPaused(connection: Connection): Promise<boolean> {
+  const [row] = await connection.query(
+    `SELECT starts_with(current_setting('restore_command'), ${quoteText(PAUSED_COMMAND)}) AND NOT EXISTS (
+       SELECT FROM pg_stat_activity
+       WHERE backend_type = 'startup' AND coalesce(wait_event, '') NOT IN (${RELOADING_WAITS})) AS is_paused`,
+  );
+  return row?.['is_paused'] === true;
 }
 
 export async function resumeRestoreCommand(connection: Connection): Promise<void> {

@@ -6,7 +6,7 @@ import { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
 import { formatPosition } from '../../src/domain/wal-position.js';
 import { PAUSED_COMMAND } from '../../src/postgres/server/settings.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { type ManagedMember, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -16,6 +16,10 @@ const never = new AbortController().signal;
 const STREAMING = `SELECT count(*)::int FROM pg_stat_replication WHERE state = 'streaming'`;
 const COMMITS_THAT_WAIT = `SELECT count(*)::int FROM pg_stat_activity WHERE wait_event = 'SyncRep'`;
 const STARTUP_WAITS = `SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'`;
+
+/** pg_promote() creates this file, and the startup process removes it. */
+const isPromotionRequested = ({ options }: Member): boolean =>
+  existsSync(join(options.dataDirectory, 'promote'));
 
 /** An empty WAL archive. It records the calls of its restore_command, and can keep a call running. */
 class Archive {
@@ -175,29 +179,75 @@ describe('promoting the local PostgreSQL', () => {
     assert.deepEqual(archive.calls(), earlier);
   });
 
-  it('if restore_command is running when a promotion begins, it does not run again, and is enabled afterwards', async () => {
+  it('a promotion waits for a running call of restore_command, makes no further call, and enables the command afterwards', async () => {
     const archive = new Archive(one.member);
     for (const timeline of [2, 3]) {
       // The first iteration sets restore_command in postgresql.conf, and the second in postgresql.auto.conf.
-      if (timeline === 2) one.member.configure(`restore_command = '${archive.command}'`);
-      else await one.member.ask(`ALTER SYSTEM SET restore_command = '${archive.command}'`);
+      const command = `${archive.command} ${timeline}`;
+      if (timeline === 2) one.member.configure(`restore_command = '${command}'`);
+      else await one.member.ask(`ALTER SYSTEM SET restore_command = '${command}'`);
       await one.server.stop('immediate', never);
       await one.server.start(undefined, never);
-      assert.equal(await one.member.ask('SHOW restore_command'), archive.command);
+      assert.equal(await one.member.ask('SHOW restore_command'), command);
       await eventually(async () => (await one.member.ask(STARTUP_WAITS)) === 'RecoveryRetrieveRetryInterval');
       await archive.holdNextCall();
       const earlier = archive.calls();
       const promotion = one.server.promote(timeline, never);
       try {
-        await eventually(async () => (await one.member.ask('SHOW restore_command')) !== archive.command);
+        await eventually(async () => (await one.member.ask('SHOW restore_command')) !== command);
+        await stays(() => !isPromotionRequested(one.member), 200);
       } finally {
         archive.release();
       }
       await promotion;
       assert.deepEqual(archive.calls(), earlier);
+      // pgcm would log a warning if it had given up waiting.
+      assert.deepEqual(members.log.lines, []);
       await members.removeBarrier(one.member);
-      await eventually(async () => (await one.member.ask('SHOW restore_command')) === archive.command);
+      await eventually(async () => (await one.member.ask('SHOW restore_command')) === command);
     }
+  });
+
+  it('if restore_command cannot be disabled, pgcm warns and promotes anyway', async () => {
+    one.member.configure(`restore_command = 'false'`);
+    await one.server.stop('immediate', never);
+    await one.server.start(undefined, never);
+    one.member.configure('a syntax error makes PostgreSQL ignore every reload');
+    await one.server.promote(2, never);
+    assert.equal(await one.member.ask('SELECT pg_is_in_recovery()'), false);
+    assert.match(JSON.stringify(members.log.lines), /could not disable restore_command on pg01/);
+  });
+
+  it('a standby that loses its primary at the moment of the promotion does not sleep for wal_retrieve_retry_interval', async () => {
+    const two = await pair();
+    // PostgreSQL sleeps only if streaming has failed before.
+    const sender = await one.member.ask('SELECT pid FROM pg_stat_replication');
+    await one.member.ask(`SELECT pg_terminate_backend(${Number(sender)})`);
+    await eventually(async () => (await one.member.ask(`${STREAMING} AND pid <> ${Number(sender)}`)) === 1);
+    await two.member.ask(`ALTER SYSTEM SET wal_retrieve_retry_interval = '1h'`);
+    await two.member.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await two.member.ask('SHOW wal_retrieve_retry_interval')) === '1h');
+    await eventually(async () => (await two.member.ask(STARTUP_WAITS)) === 'RecoveryWalStream');
+    // Freeze the startup process, so that it learns of the lost primary and of the promotion at the same time.
+    const startup = Number(
+      await two.member.ask(`SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'`),
+    );
+    process.kill(startup, 'SIGSTOP');
+    let promotion: Promise<bigint>;
+    try {
+      await one.server.stop('immediate', never);
+      await eventually(
+        async () => (await two.member.ask('SELECT count(*)::int FROM pg_stat_wal_receiver')) === 0,
+      );
+      promotion = two.server.promote(3, never);
+      await eventually(() => isPromotionRequested(two.member));
+      // This login gives the postmaster time to pass the request on.
+      assert.equal(await two.member.ask('SELECT pg_is_in_recovery()'), true);
+    } finally {
+      process.kill(startup, 'SIGCONT');
+    }
+    await promotion;
+    assert.equal(await two.member.ask('SELECT pg_is_in_recovery()'), false);
   });
 
   it('a long query does not delay the promotion of a standby that has a restore_command', async () => {

@@ -1,5 +1,7 @@
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
 import { parsePosition } from '../../domain/wal-position.js';
@@ -9,15 +11,19 @@ import { placeOf, textOf, withConnection, WRITTEN_TIMELINE, type Connection } fr
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
-import { isRestoreCommandPaused, pauseRestoreCommand, resumeRestoreCommand } from './restore-command.js';
+import {
+  isRestoreCommandPaused,
+  isStartupIdle,
+  pauseRestoreCommand,
+  resumeRestoreCommand,
+} from './restore-command.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
-/**
- * How long pgcm waits until PostgreSQL has stopped using restore_command. After that, pgcm promotes anyway. Such a
- * promotion is slower, but just as safe.
- */
-const PAUSE_LIMIT: Milliseconds = 30_000;
+/** How long pgcm waits for a reload. PostgreSQL ignores a reload if a configuration file has a syntax error. */
+const RELOAD_LIMIT: Milliseconds = 5_000;
+/** How long pgcm waits for the calls of restore_command that PostgreSQL has already begun. */
+const RESTORE_LIMIT: Milliseconds = 30_000;
 /**
  * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this. An
  * earlier check would be useless, and its query would slow the promotion down.
@@ -43,6 +49,14 @@ const END_BLOCKERS = `
     AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
 
 /**
+ * If streaming fails at the moment of the promotion, PostgreSQL's startup process can miss the request, and sleep for
+ * wal_retrieve_retry_interval. A reload wakes it up.
+ */
+const WAKE_STARTUP = `
+  SELECT pg_reload_conf() FROM pg_stat_activity
+  WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval'`;
+
+/**
  * Writes a WAL record to the disk, but does not wait for standbys. Such a wait would never end: until the promotion is
  * confirmed in etcd, pgcm keeps synchronous_standby_names at a value that no standby can satisfy.
  */
@@ -56,24 +70,18 @@ const FLUSH = `
 export async function promote(
   options: ServerOptions,
   timeline: number,
+  log: Log,
   signal: AbortSignal,
   spare?: Connection,
 ): Promise<bigint> {
   const { local, dataDirectory } = options;
   const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
-    if (await isInRecovery(connection)) {
+    if (!(await isPrimary(connection))) {
       await reserveTimelines(dataDirectory, timeline);
-      if (await pauseRestoreCommand(connection)) {
-        const end = monotonic() + PAUSE_LIMIT;
-        await waitForRecovery(
-          connection,
-          on,
-          async () => monotonic() > end || isRestoreCommandPaused(connection),
-        );
-      }
+      await disableRestoreCommand(options, connection, log, on);
       await connection.query('SELECT pg_promote(false)');
       await sleep(FIRST_POLL_DELAY, on);
-      await waitForRecovery(connection, on, async () => !(await isInRecovery(connection)));
+      await waitUntil(isPrimary, connection, Infinity, on);
     }
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
@@ -119,25 +127,51 @@ export async function finishPromotion({ local }: ServerOptions, signal: AbortSig
   });
 }
 
-async function isInRecovery(connection: Connection): Promise<boolean> {
+async function isPrimary(connection: Connection): Promise<boolean> {
   const [row] = await connection.query('SELECT pg_is_in_recovery() AS recovery');
-  return row?.['recovery'] === true;
+  return row?.['recovery'] === false;
 }
 
-/** Waits until `isDone` returns true. Meanwhile, terminates the queries that block recovery. */
-async function waitForRecovery(
+/** If restore_command stays enabled, the promotion is slower, but just as safe. So a timeout here is only a warning. */
+async function disableRestoreCommand(
+  { member, logFile }: ServerOptions,
   connection: Connection,
+  log: Log,
   signal: AbortSignal,
-  isDone: () => Promise<boolean>,
 ): Promise<void> {
-  let endBlockersAt = monotonic() + BLOCKER_GRACE;
-  while (!(await isDone())) {
-    if (monotonic() > endBlockersAt) {
+  if (!(await pauseRestoreCommand(connection))) return;
+  const warn = (why: string): void =>
+    log.warn(
+      events.postgresWarning,
+      {},
+      `pgcm could not disable restore_command on ${member}: ${why}. The promotion continues, but may be slow. Run: tail ${logFile}`,
+    );
+  if ((await waitUntil(isRestoreCommandPaused, connection, RELOAD_LIMIT, signal)) === 'timed-out') {
+    warn('PostgreSQL did not reload its configuration');
+  } else if ((await waitUntil(isStartupIdle, connection, RESTORE_LIMIT, signal)) === 'timed-out') {
+    warn('PostgreSQL is still running the command, or replaying WAL');
+  }
+}
+
+/** Polls until `isDone` returns true. Meanwhile, keeps recovery going: terminates blocking queries, and ends sleeps. */
+async function waitUntil(
+  isDone: (connection: Connection) => Promise<boolean>,
+  connection: Connection,
+  limit: Milliseconds,
+  signal: AbortSignal,
+): Promise<'done' | 'timed-out'> {
+  const end = monotonic() + limit;
+  let unblockAt = monotonic() + BLOCKER_GRACE;
+  while (!(await isDone(connection))) {
+    if (monotonic() > end) return 'timed-out';
+    if (monotonic() > unblockAt) {
       await connection.query(END_BLOCKERS);
-      endBlockersAt = monotonic() + BLOCKER_GRACE;
+      await connection.query(WAKE_STARTUP);
+      unblockAt = monotonic() + BLOCKER_GRACE;
     }
     if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'promoting PostgreSQL');
   }
+  return 'done';
 }
 
 /** Proves that the new primary can write to its disk. Returns its WAL flush position. */

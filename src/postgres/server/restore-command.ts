@@ -24,23 +24,24 @@ export async function pauseRestoreCommand(connection: Connection): Promise<boole
   return true;
 }
 
-/** PostgreSQL's startup process applies a pending reload at the end of each of these waits. */
-const RELOADING_WAITS = `'RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryPause', 'RecoveryApplyDelay'`;
+/** True once PostgreSQL has loaded the replacement. The startup process may load it later: see `isStartupIdle`. */
+export async function isRestoreCommandPaused(connection: Connection): Promise<boolean> {
+  const [row] = await connection.query('SHOW restore_command');
+  return textOf(row?.['restore_command']).startsWith(PAUSED_COMMAND);
+}
 
 /**
- * Tells whether a promotion would use the replacement that `pauseRestoreCommand` has set.
+ * True if PostgreSQL's startup process is sleeping, or has exited. When it wakes up, it first applies a pending reload.
  *
- * The startup process runs restore_command. If a reload and a promotion both arrive during a call, it promotes first,
- * and so calls the real command three more times. This is common: a standby calls the command as soon as it loses its
- * primary.
+ * After a call of restore_command, the startup process handles a pending promotion before a pending reload. It then
+ * calls the real command three more times. This is common: a standby calls the command when it loses its primary.
  */
-export async function isRestoreCommandPaused(connection: Connection): Promise<boolean> {
-  const [row] = await connection.query(
-    `SELECT starts_with(current_setting('restore_command'), ${quoteText(PAUSED_COMMAND)}) AND NOT EXISTS (
-       SELECT FROM pg_stat_activity
-       WHERE backend_type = 'startup' AND coalesce(wait_event, '') NOT IN (${RELOADING_WAITS})) AS is_paused`,
+export async function isStartupIdle(connection: Connection): Promise<boolean> {
+  const busy = await connection.query(
+    `SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup' AND coalesce(wait_event, '') NOT IN
+     ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryPause', 'RecoveryApplyDelay')`,
   );
-  return row?.['is_paused'] === true;
+  return busy.length === 0;
 }
 
 export async function resumeRestoreCommand(connection: Connection): Promise<void> {

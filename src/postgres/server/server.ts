@@ -187,7 +187,7 @@ export class PostgresServer implements Server {
   }
 
   async promote(timeline: number, signal: AbortSignal): Promise<bigint> {
-    const position = await promote(this.#options, timeline, signal, this.#spare.take());
+    const position = await promote(this.#options, timeline, this.#log, signal, this.#spare.take());
     this.#finishing.abort();
     this.#finishing = new AbortController();
     void this.#finish(this.#finishing.signal);

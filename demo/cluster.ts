@@ -98,6 +98,8 @@ export class Cluster {
     });
     await this.#ask('pg01', `CREATE ROLE app LOGIN PASSWORD '${this.#password}'`);
     await this.#ask('pg01', 'CREATE DATABASE app OWNER app');
+    // PgBouncer has no databases until `pgcm proxy` has read the route from etcd.
+    await this.until('PgBouncer connects clients to pg01', async () => (await this.primary()) === 'pg01');
   }
 
   /** Waits until both standbys stream from the primary, and at least one of them is synchronous. */

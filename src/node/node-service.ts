@@ -120,7 +120,7 @@ export class SuperviseNode implements NodeService {
   ): Promise<Located> {
     const { manager, gate, onPrepared, onDemotion, log } = this.#parts;
     // Clients are waiting. To save time, check the lock and choose the target in parallel.
-    // If both steps fail, the caller gets the error about the lock.
+    // If both steps fail, report the failed lock check.
     const checking = gate.open(mandate ?? 'unnamed-run', signal);
     const choosing = this.#target(member, signal).catch(async (error: unknown) => {
       await checking;

@@ -49,8 +49,8 @@ const END_BLOCKERS = `
     AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
 
 /**
- * If streaming fails at the moment of the promotion, PostgreSQL's startup process can miss the request, and sleep for
- * wal_retrieve_retry_interval. A reload wakes it up.
+ * Wakes PostgreSQL's startup process with a reload. That process can overlook pg_promote() if streaming fails at the
+ * same moment. Without the reload, the promotion would then wait for wal_retrieve_retry_interval.
  */
 const WAKE_STARTUP = `
   SELECT pg_reload_conf() FROM pg_stat_activity
@@ -153,7 +153,10 @@ async function disableRestoreCommand(
   }
 }
 
-/** Polls until `isDone` returns true. Meanwhile, keeps recovery going: terminates blocking queries, and ends sleeps. */
+/**
+ * Polls until `isDone` returns true, or until `limit` has passed. While it waits, it terminates the queries that block
+ * recovery. It also wakes PostgreSQL's startup process: see WAKE_STARTUP.
+ */
 async function waitUntil(
   isDone: (connection: Connection) => Promise<boolean>,
   connection: Connection,

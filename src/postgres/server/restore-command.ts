@@ -8,7 +8,7 @@ import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
  * pgcm writes the replacement to postgresql.auto.conf. If the real command is set in the same file, it would be lost.
  * So pgcm keeps the real command as a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can
  * put the real command back, even if pgcm was killed during the promotion.
- * @returns false if there is no command to replace
+ * @returns true if the command is now replaced, and false if restore_command is not set
  */
 export async function pauseRestoreCommand(connection: Connection): Promise<boolean> {
   // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
@@ -33,8 +33,9 @@ export async function isRestoreCommandPaused(connection: Connection): Promise<bo
 /**
  * True if PostgreSQL's startup process is sleeping, or has exited. When it wakes up, it first applies a pending reload.
  *
- * After a call of restore_command, the startup process handles a pending promotion before a pending reload. It then
- * calls the real command three more times. This is common: a standby calls the command when it loses its primary.
+ * Call pg_promote() only after this is true. While the startup process runs restore_command, it applies no reload. A
+ * promotion that begins at that time still uses the real command, and runs it three more times. This would happen
+ * often, because a standby runs restore_command as soon as it loses its primary.
  */
 export async function isStartupIdle(connection: Connection): Promise<boolean> {
   const busy = await connection.query(

@@ -252,7 +252,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
   version: {
     summary: 'print the version',
-    about: ['Prints the version of pgcm. `pgcm --version` does the same.'],
+    about: [
+      'Prints the version of pgcm on stdout, and the ID of its build on stderr. `pgcm --version` does the same.',
+    ],
     statuses: usual,
   },
 };

@@ -28,6 +28,7 @@ import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
 import { ifExists } from '../util/if-exists.js';
 import { replicationOptions } from './local-postgres.js';
 import { coordinationStore, entitlementStore } from './parts.js';
+import { buildId } from './version.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -80,7 +81,7 @@ export async function nativeOptions(
     replication: new PostgresReplication(local),
     record: entitlementStore(etcd, config, log),
     coordination: coordinationStore(etcd, config, log),
-    registration: memberRegistration(etcd, self.name, log),
+    registration: memberRegistration(etcd, self.name, await buildId(), log),
     memory: {
       read: seenRecord(stateDirectory, config['postgres-timeout']),
       write: (seen) => storeSeenRecord(stateDirectory, seen),

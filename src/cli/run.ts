@@ -11,7 +11,7 @@ import type { Command, Output } from './context.js';
 import { help } from './help.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
-import { version } from './version.js';
+import { buildId, version } from './version.js';
 
 export interface Streams {
   readonly stdout: Output;
@@ -63,6 +63,8 @@ export async function run(
         return 0;
       case 'version':
         streams.stdout.write(`${await version(signal)}\n`);
+        // Scripts take all of stdout for the version number, so the build goes to stderr.
+        streams.stderr.write(`build ${await buildId()}\n`);
         return 0;
       case 'command':
         return await runCommand(invocation, env, streams, signal, commands);

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { PgcmError } from '../domain/errors.js';
+import { ifExists } from '../util/if-exists.js';
 import { packageFile } from '../util/package-root.js';
 
 /** The version from the installed package.json. */
@@ -10,4 +11,22 @@ export async function version(signal: AbortSignal): Promise<string> {
     if (typeof manifest.version === 'string') return manifest.version;
   }
   throw new PgcmError('internal', `${path} has no version`);
+}
+
+const READ_TIMEOUT = 10_000;
+
+/**
+ * The ID that tells two builds of one version apart, from the file that the build writes beside the program. Returns
+ * `unknown` if that file is missing or damaged, which is no reason to stop a daemon.
+ */
+export async function buildId(path: string = packageFile('dist', 'pgcm', 'build.json')): Promise<string> {
+  const text = await ifExists(
+    readFile(path, { encoding: 'utf8', signal: AbortSignal.timeout(READ_TIMEOUT) }),
+  );
+  try {
+    const { id } = JSON.parse(text ?? '') as { readonly id?: unknown };
+    return typeof id === 'string' && id !== '' ? id : 'unknown';
+  } catch {
+    return 'unknown';
+  }
 }

@@ -49,6 +49,15 @@ export interface MemberReport {
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
   readonly doing: string;
+  /** The ID of the build of pgcm that runs on this member. A report without it is from version 0.1.0 or older. */
+  readonly build?: string | undefined;
+  /** Why this member could not take over as the primary now. Absent if it could. At most 1000 characters. */
+  readonly unfit?: string | undefined;
+  /**
+   * Why PostgreSQL on this member died or does not start, in PostgreSQL's own words. Absent if there is no such
+   * problem. At most 1000 characters.
+   */
+  readonly problem?: string | undefined;
 }
 
 /** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */

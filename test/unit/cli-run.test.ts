@@ -104,10 +104,11 @@ describe('help', () => {
 
 describe('version', () => {
   it('is the same for the command `version` and the flag --version', async () => {
-    const { status, stdout } = await pgcm(['version']);
+    const { status, stdout, stderr } = await pgcm(['version']);
     assert.equal(status, 0);
     assert.match(stdout, /^\d+\.\d+\.\d+\n$/);
     assert.equal((await pgcm(['--version'])).stdout, stdout);
+    assert.match(stderr, /^build \S+\n$/);
   });
 });
 

@@ -19,7 +19,7 @@ import type { Etcd } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { count, flag, id, JsonRecord, object, RecordReader, text } from './json-record.js';
+import { count, flag, id, JsonRecord, object, RecordReader, shorten, sparse, text } from './json-record.js';
 import { keys, movesPrefix } from './keys.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
@@ -38,35 +38,69 @@ export const listedMember = new JsonRecord<ListedMember>(
   }),
 );
 
+/** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
+const MAX_REPORT_BYTES = 4_096;
+
 export const memberReport = new JsonRecord<MemberReport>(
   'report',
-  4_096,
-  object({
-    name: name('The name of the member.'),
-    state: text(64, 'The state of PostgreSQL on the member.'),
-    primary_of: count(
-      'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
-    ),
-    streams: flag('Whether the member is a standby that receives WAL.'),
-    record: count('The timeline in the newest entitlement record that the member has seen.'),
-    position: z
-      .codec(z.string(), z.bigint(), {
-        decode: (value) => parsePosition(value) ?? 0n,
-        encode: formatPosition,
-      })
-      .meta({
-        description:
-          'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
-      }),
-    asks: count(
-      'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
-    ),
-    answers: count(
-      'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
-    ),
-    doing: text(1_000, 'What the member is doing or waiting for.'),
-  }),
+  MAX_REPORT_BYTES,
+  sparse(
+    object({
+      name: name('The name of the member.'),
+      state: text(64, 'The state of PostgreSQL on the member.'),
+      primary_of: count(
+        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
+      ),
+      streams: flag('Whether the member is a standby that receives WAL.'),
+      record: count('The timeline in the newest entitlement record that the member has seen.'),
+      position: z
+        .codec(z.string(), z.bigint(), {
+          decode: (value) => parsePosition(value) ?? 0n,
+          encode: formatPosition,
+        })
+        .meta({
+          description:
+            'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+        }),
+      asks: count(
+        'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
+      ),
+      answers: count(
+        'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
+      ),
+      doing: text(1_000, 'What the member is doing or waiting for.'),
+      build: text(
+        100,
+        'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
+      ).optional(),
+      unfit: text(
+        1_000,
+        'Why the member could not take over as the primary now. Omitted if it could.',
+      ).optional(),
+      problem: text(
+        1_000,
+        'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
+      ).optional(),
+    }),
+    'build',
+    'unfit',
+    'problem',
+  ),
 );
+
+/** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
+export function serialiseReport(report: MemberReport): string {
+  for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
+    const { doing, unfit, problem } = report;
+    const value = memberReport.serialise({
+      ...report,
+      doing: shorten(doing, max),
+      unfit: unfit && shorten(unfit, max),
+      problem: problem && shorten(problem, max),
+    });
+    if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
+  }
+}
 
 export const moveRequest = new JsonRecord<MoveRequest>(
   'switchover request',
@@ -167,10 +201,15 @@ export class EtcdCoordinationStore implements CoordinationStore {
 }
 
 /** Writes this member's status report to etcd. The report disappears some seconds after this process has died. */
-export function memberRegistration(etcd: Etcd, member: string, log: Log): Registration<MemberReport> {
+export function memberRegistration(
+  etcd: Etcd,
+  member: string,
+  build: string,
+  log: Log,
+): Registration<MemberReport> {
   const options = {
     key: folder.reports + member,
-    serialise: (report: MemberReport) => memberReport.serialise(report),
+    serialise: (report: MemberReport) => serialiseReport({ ...report, build }),
     ttl: REPORT_TTL,
   };
   return new LeasedRegistration<MemberReport>(etcd, options, log);

@@ -77,7 +77,7 @@ export function text(max: number, description: string): z.ZodString {
     .meta({ description });
 }
 
-function shorten(value: string, max: number): string {
+export function shorten(value: string, max: number): string {
   const line = value
     .slice(0, 2 * max)
     .replace(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ')

@@ -2,9 +2,10 @@
 // millisecond to load a file. So with a few files instead of 500, pgcm starts almost twice as fast. The code is not
 // minified, and each library has a file of its own.
 // Usage: node scripts/lib/bundle.mjs [FOLDER]. FOLDER is a checkout with compiled code. The default is this checkout.
-import { chmodSync } from 'node:fs';
+import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'rolldown';
+import { buildId } from './build-id.mjs';
 import { repository } from './checkout.mjs';
 
 const [checkout = repository] = process.argv.slice(2);
@@ -24,5 +25,6 @@ await build({
     codeSplitting: { groups: [{ test: library, name: fileOf, debugName: 'libraries' }] },
   },
 });
-// /usr/bin/pgcm can be a link to main.js, so main.js must be executable.
-chmodSync(join(target, 'main.js'), 0o755);
+writeFileSync(join(target, 'build.json'), `${JSON.stringify({ id: buildId(checkout) })}\n`);
+// /usr/bin/pgcm can be a link to either of these files.
+for (const folder of ['pgcm', 'src']) chmodSync(join(checkout, 'dist', folder, 'main.js'), 0o755);

@@ -3,6 +3,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { filesBesideCode } from './build-id.mjs';
 import {
   compiled,
   filesBelow,
@@ -50,7 +51,9 @@ function build(loud) {
   const stamp = inRepository('dist', '.pgcm-built');
   const typescript = sources.flatMap((folder) => filesBelow(inRepository(folder))).filter(isTypeScript);
   const inputs = [
-    ...['tsconfig.json', 'package-lock.json', 'scripts/lib/bundle.mjs'].map((file) => inRepository(file)),
+    ...['tsconfig.json', 'package-lock.json'].map((file) => inRepository(file)),
+    ...['bundle.mjs', 'build-id.mjs'].map((file) => inRepository('scripts', 'lib', file)),
+    ...filesBesideCode(repository),
     ...typescript,
   ];
   const wanted = hashOf(inputs, process.version);

@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join } from 'node:path';
+import { after, it } from 'node:test';
+import { promisify } from 'node:util';
+import { packageFile } from '../../src/util/package-root.js';
+
+const run = promisify(execFile);
+const scratch = mkdtempSync(join(tmpdir(), 'pgcm-build-'));
+after(() => rmSync(scratch, { recursive: true }));
+
+for (const folder of ['pgcm', 'src']) {
+  it(`a link to dist/${folder}/main.js works as the program`, async () => {
+    const link = join(mkdtempSync(join(scratch, 'bin-')), 'pgcm');
+    symlinkSync(packageFile('dist', folder, 'main.js'), link);
+    const env = { PATH: [dirname(process.execPath), process.env['PATH']].join(delimiter) };
+    const { stdout } = await run(link, ['show-config'], { env, cwd: '/' });
+    assert.match(stdout, /etcd-endpoints/);
+  });
+}
+
+/** Bundles a tiny program in a new folder that is no git checkout. @returns the id of the build */
+async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<string> {
+  const checkout = mkdtempSync(join(scratch, 'checkout-'));
+  const files = {
+    'package.json': '{"type": "module"}',
+    'dist/src/main.js': "import { word } from './word.js'; console.log(word);",
+    'dist/src/word.js': "export const word = 'one';",
+    'templates/pgbouncer.ini': 'one',
+    ...changes,
+  };
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(checkout, name)), { recursive: true });
+    writeFileSync(join(checkout, name), text);
+  }
+  await run(process.execPath, [packageFile('scripts/lib/bundle.mjs'), checkout]);
+  return (JSON.parse(readFileSync(join(checkout, 'dist/pgcm/build.json'), 'utf8')) as { id: string }).id;
+}
+
+it('the id of a build changes with the program, and with nothing else', async () => {
+  const [id, again, otherDocs, otherCode, otherTemplate] = await Promise.all([
+    idOf(),
+    idOf(),
+    idOf({ 'README.md': 'two' }),
+    idOf({ 'dist/src/word.js': "export const word = 'two';" }),
+    idOf({ 'templates/pgbouncer.ini': 'two' }),
+  ]);
+  assert.match(id, /^[0-9a-f]{12}$/);
+  assert.deepEqual([again, otherDocs], [id, id]);
+  assert.equal(new Set([id, otherCode, otherTemplate]).size, 3);
+});

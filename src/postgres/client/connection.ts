@@ -76,6 +76,21 @@ export class Connection {
     return results.find((r) => r.rows.length > 0)?.rows ?? [];
   }
 
+  /** Runs a replication command that opens a stream, sends one message in the stream, and ends the stream. */
+  async sendInStream(command: string, message: Buffer): Promise<void> {
+    const { client } = this.#pg;
+    // The type definitions of the `pg` library lack these two methods.
+    const stream = client.connection as unknown as {
+      sendCopyFromChunk(chunk: Buffer): void;
+      endCopyFrom(): void;
+    };
+    client.connection.once('replicationStart', () => {
+      stream.sendCopyFromChunk(message);
+      stream.endCopyFrom();
+    });
+    await client.query(command);
+  }
+
   /**
    * Runs `work` with a time limit. After an error, this method closes the connection. A query that has timed out may
    * still get an answer, and the next query on the same connection could mistake that answer for its own.

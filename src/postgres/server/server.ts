@@ -20,6 +20,7 @@ import { finishPromotion, promote } from './promote.js';
 import { capWalTimeouts, start } from './start.js';
 import { removeLeftData } from './replace-data.js';
 import { rewind } from './rewind.js';
+import { XminRelease } from './slot-xmin.js';
 import { keepSlots } from './slots.js';
 import { forgetNew, isNew, isRemembered, lostData, rememberData, unfinishedWork } from './state-files.js';
 import { stop } from './stop.js';
@@ -49,11 +50,13 @@ export class PostgresServer implements Server {
   #mustCapTimeouts = false;
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
   readonly #spare: SpareConnection;
+  readonly #xmins: XminRelease;
 
   constructor(options: ServerOptions, log: Log) {
     this.#options = options;
     this.#log = log;
     this.#spare = new SpareConnection(options.local);
+    this.#xmins = new XminRelease(options.local);
   }
 
   look(signal: AbortSignal): Promise<ServerState> {
@@ -126,7 +129,7 @@ export class PostgresServer implements Server {
     signal: AbortSignal,
   ): Promise<void> {
     await this.#capTimeouts(signal);
-    await keepSlots(this.#options, members, primary, signal);
+    await keepSlots(this.#options, members, primary, signal, this.#xmins);
     if (primary !== undefined) return;
     const found = (await unsafeSettings(this.#options, signal)).join('; ');
     if (found !== '' && this.#warned.isNew('settings', found)) {

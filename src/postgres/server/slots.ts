@@ -7,20 +7,43 @@ import { withConnection, type Connection } from '../client/connection.js';
 import { makeFolder, replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { askMember } from './primary-wal.js';
+import { limitSlots } from './slot-limit.js';
+import { XminRelease } from './slot-xmin.js';
 
 /**
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
  * standbys stream from these slots. On a standby, the slots retain the WAL that the other members would need after a
  * failover to this standby. If a member stays down, max_slot_wal_keep_size limits how much WAL its slot retains.
  * @param primary - The current primary. Undefined if this member is the primary itself.
+ * @param xmins - Pass the same object in each call, because it measures for how long a slot has been unused.
  */
 export async function keepSlots(
   options: ServerOptions,
   members: readonly string[],
   primary: Upstream | undefined,
   signal: AbortSignal,
+  xmins: XminRelease = new XminRelease(options.local),
 ): Promise<void> {
   const slots = members.filter((name) => name !== options.member).map(slotOf);
+  const steps = [
+    () => createAndDrop(options, slots, signal),
+    () => limitSlots(options, signal),
+    () => xmins.update(slots, signal),
+    () => primary && followPrimary(options, slots, primary, signal),
+  ];
+  // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
+  const errors: unknown[] = [];
+  for (const step of steps) {
+    if (errors.length === 0 || !signal.aborted) await step()?.catch((error: unknown) => errors.push(error));
+  }
+  if (errors.length > 0) throw errors[0];
+}
+
+async function createAndDrop(
+  options: ServerOptions,
+  slots: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
   const { local } = options;
   const former = (await ownSlots(options)).filter((name) => !slots.includes(name));
   await rememberSlots(options, [...slots, ...former]);
@@ -29,7 +52,15 @@ export async function keepSlots(
     return drop(connection, former);
   });
   await rememberSlots(options, [...slots, ...left]);
-  if (primary === undefined) return;
+}
+
+async function followPrimary(
+  options: ServerOptions,
+  slots: readonly string[],
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<void> {
+  const { local } = options;
   const positions = await slotsOf(options, primary, signal);
   await withConnection(local, local.timeout, signal, (connection) =>
     advance(connection, slots, slotOf(primary.name), positions),

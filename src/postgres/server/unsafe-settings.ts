@@ -15,15 +15,15 @@ const QUERY = `
   UNION ALL
   SELECT 'this server has ' || name || ' = ' || setting FROM pg_settings
   WHERE name = 'synchronous_commit' AND setting NOT IN ('on', 'remote_apply')
-     OR name = 'max_slot_wal_keep_size' AND setting = '-1'
+     OR name = 'max_slot_wal_keep_size' AND setting = '-1' AND source <> 'default'
   ORDER BY found`;
 
 /**
  * Lists the problems that an administrator should fix on the running primary:
  * - synchronous_commit is weaker than `on`. Acknowledged commits can then be lost.
  * - PostgreSQL is an old minor release that can lose commits (see FIXED_IN).
- * - max_slot_wal_keep_size is unlimited. While a member is stopped, the other members keep WAL for it in replication
- *   slots. This WAL can fill their disks.
+ * - max_slot_wal_keep_size is set to unlimited. While a member is stopped, the other members keep WAL for it in
+ *   replication slots. This WAL can fill their disks.
  */
 export async function unsafeSettings(
   { local }: Pick<ServerOptions, 'local'>,

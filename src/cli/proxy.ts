@@ -164,7 +164,7 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
     admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
     ask: async (primary, signal) => {
       const timeout = config['pgbouncer-timeout'];
-      const options = { socketDir: primary, port, user, database, password, tls, timeout };
+      const options = { socketDir: primary, port, user, database, password, tls, timeout, mayBePooled: true };
       const rows = await withConnection(options, timeout, signal, (connection) =>
         connection.query('SELECT name, secret FROM pgcm.clients() ORDER BY name'),
       );

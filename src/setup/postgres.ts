@@ -1,6 +1,7 @@
 import { execPath } from 'node:process';
 import type { CoordinationStore } from '../domain/coordination.js';
 import { PgcmError } from '../domain/errors.js';
+import { SESSION_OPTIONS } from '../domain/session-settings.js';
 import { packageFile, programFile } from '../util/package-root.js';
 import type { ClusterSecrets } from './cluster-secrets.js';
 import { places } from './places.js';
@@ -104,9 +105,14 @@ export async function createRoles(
 
 /** Runs statements as the superuser, on this host. */
 export async function sql(system: System, port: number, statements: string): Promise<string> {
+  const options = `${SESSION_OPTIONS} -c default_transaction_read_only=off`;
   const args = ['-XAtq', '-v', 'ON_ERROR_STOP=1', '-p', String(port), '-d', 'postgres'];
   try {
-    return await system.run('psql', args, { as: 'postgres', input: `${statements};` });
+    return await system.run('env', [`PGOPTIONS=${options}`, 'psql', ...args], {
+      as: 'postgres',
+      input: `${statements};`,
+      what: 'psql',
+    });
   } catch (cause) {
     const problem = `pgcm could not run a statement in PostgreSQL on this host, port ${port}`;
     throw new PgcmError('unavailable', problem, { cause });

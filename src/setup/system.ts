@@ -25,6 +25,8 @@ export interface RunOptions {
   readonly as?: string;
   readonly input?: string;
   readonly timeout?: Milliseconds;
+  /** The name of the command in error messages. The default is the program with its arguments. */
+  readonly what?: string;
 }
 
 const TIMEOUT: Milliseconds = 60_000;
@@ -45,7 +47,10 @@ export class System {
     if (status === 0) return stdout.trim();
     // The error message is on the last line. Earlier lines may be just log output.
     const why = (stderr.trim() || stdout.trim()).split('\n').at(-1);
-    throw new PgcmError('unavailable', `${[file, ...all].join(' ')}: exit status ${status}: ${why}`);
+    throw new PgcmError(
+      'unavailable',
+      `${options.what ?? [file, ...all].join(' ')}: exit status ${status}: ${why}`,
+    );
   }
 
   /** Whether the program exits with status 0. Throws if the program cannot be started. */

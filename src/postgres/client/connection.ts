@@ -15,6 +15,8 @@ export interface PostgresOptions {
   readonly tls?: PostgresTls | undefined;
   /** Whether the connection also accepts replication commands, such as IDENTIFY_SYSTEM. */
   readonly isReplication?: boolean;
+  /** See `Login`. */
+  readonly mayBePooled?: boolean;
 }
 
 export type Row = Readonly<Record<string, unknown>>;

@@ -2,6 +2,11 @@ import { Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
 import { describeError, PgcmError } from '../../domain/errors.js';
+import {
+  NO_TRANSACTION_TIMEOUT,
+  SESSION_OPTIONS,
+  TRANSACTION_TIMEOUT_MIN_VERSION,
+} from '../../domain/session-settings.js';
 
 /** Like sslmode and sslrootcert of libpq. */
 export interface PostgresTls {
@@ -20,6 +25,11 @@ export interface Login {
   readonly password: string | undefined;
   /** Applies only to TCP connections. If undefined, the connection is not encrypted. */
   readonly tls?: PostgresTls | undefined;
+  /**
+   * True if the port may belong to PgBouncer, which refuses settings at login. The session then lacks SESSION_OPTIONS,
+   * so its statements must not depend on the search path.
+   */
+  readonly mayBePooled?: boolean;
 }
 
 /** The application_name of every connection of pgcm. */
@@ -38,7 +48,7 @@ export interface NewClient {
 
 /** Creates a client that never sends a password in clear text over a network. */
 export function newClient(login: Login, more: ClientConfig = {}): NewClient {
-  const { host, port, user, database, password, tls } = login;
+  const { host, port, user, database, password, tls, mayBePooled = false } = login;
   // Always set `ssl`. Otherwise the `pg` library would use PGSSLMODE, even for a unix socket, which has no TLS.
   const isLocal = host.startsWith('/');
   const ssl = !isLocal && tls !== undefined && tlsOptions(tls);
@@ -52,6 +62,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
     password: () => password ?? '',
     application_name: APPLICATION,
+    ...(mayBePooled ? {} : { options: SESSION_OPTIONS }),
     ssl,
     stream: () => socket,
   });
@@ -66,12 +77,18 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       Object.assign(client, { password: refuse }),
     );
   }
+  let version = 0;
+  client.connection.on('parameterStatus', (status: { parameterName: string; parameterValue: string }) => {
+    if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);
+  });
   const connect = async (): Promise<void> => {
     try {
       await client.connect();
     } catch (error) {
       throw isTlsTrouble(error) ? noTls(login, error) : error;
     }
+    if (!mayBePooled && version >= TRANSACTION_TIMEOUT_MIN_VERSION)
+      await client.query(NO_TRANSACTION_TIMEOUT);
   };
   return { client, socket, connect };
 }

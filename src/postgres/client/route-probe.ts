@@ -4,6 +4,7 @@ import type { PrimaryProbe, ProbeFinding, RouteProbe } from '../../domain/route-
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { newClient, type Login, type NewClient } from './login.js';
+import { SAFE_SEARCH_PATH } from '../../domain/session-settings.js';
 import { findingOf } from './probe-finding.js';
 
 export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
@@ -178,6 +179,7 @@ type ProbeAnswer =
  * - In a read-only transaction, because the function would return an id although writes fail.
  */
 const QUERY = `BEGIN;
+SET LOCAL search_path = ${SAFE_SEARCH_PATH};
 SELECT CASE WHEN pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on' THEN NULL
             ELSE pg_current_xact_id()::text END AS xid,
        CASE WHEN NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'on' THEN
@@ -199,7 +201,7 @@ class ProbeSession {
   /** @param onEnd called when the server has closed the connection, but not after `destroy` */
   constructor(login: Omit<Login, 'host'>, address: Address, onEnd: () => void = () => undefined) {
     this.address = address;
-    this.#pg = newClient({ ...login, host: address });
+    this.#pg = newClient({ ...login, host: address, mayBePooled: true });
     // Without this listener, an `error` event would crash the process. The error is not lost: `connect` or `ask` throws
     // it.
     this.#pg.client.on('error', () => undefined);

@@ -1,5 +1,6 @@
 import { slotOf } from '../../domain/entitlement.js';
 import type { Upstream } from '../../domain/server.js';
+import { SESSION_OPTIONS } from '../../domain/session-settings.js';
 import type { ServerOptions } from './options.js';
 
 /** With these libpq settings, a connection to a lost host times out within a few seconds, even during pg_basebackup. */
@@ -27,13 +28,23 @@ export function conninfoTo(
     application_name: member,
     ...LIMITS,
   };
+  // A connection to a database runs SQL. Keep the administrator's own options, but let those of pgcm override them.
+  const last =
+    'dbname' in more ? { ...more, options: `${optionsIn(standbyConninfo)} ${SESSION_OPTIONS}` } : more;
   // Each part overrides the parts before it, because libpq uses the last value of a repeated parameter.
-  return [format(parameters), standbyConninfo.trim(), format(more)].filter((part) => part !== '').join(' ');
+  return [format(parameters), standbyConninfo.trim(), format(last)].filter((part) => part !== '').join(' ');
 }
 
 /** The name of the replication slot that this member uses on its upstream server. */
 export function ownSlot({ member }: ServerOptions): string {
   return slotOf(member);
+}
+
+/** Returns the value that libpq would use for the parameter `options` of this connection string. */
+function optionsIn(conninfo: string): string {
+  const parameters = [...conninfo.matchAll(/(\w+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|((?:\\.|[^\\\s])*))/gs)];
+  const [, , quoted, bare] = parameters.filter(([, name]) => name === 'options').at(-1) ?? [];
+  return (quoted ?? bare ?? '').replace(/\\(.)/gs, '$1');
 }
 
 function format(parameters: Readonly<Record<string, string>>): string {

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { textOf, withConnection } from '../client/connection.js';
+import { placeOf, textOf, withConnection, type Connection } from '../client/connection.js';
+import { isTrustedOwner, SAFE_SEARCH_PATH } from '../../domain/session-settings.js';
 import { readControlFile } from './control-file.js';
 import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
@@ -119,7 +120,7 @@ pgcm  ${quoteName(username)}  pgcm
 /**
  * Creates pgcm's roles and the SQL function pgcm.timeline_history() on an existing primary. Existing roles keep their
  * passwords.
- * @throws PgcmError with the code `unavailable`, `timed-out` or `aborted`
+ * @throws PgcmError with the code `refused`, `unavailable`, `timed-out` or `aborted`
  */
 export async function prepareRunning(options: ServerOptions, signal: AbortSignal): Promise<void> {
   const { local, standbyUser } = options;
@@ -135,9 +136,11 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
       log_min_error_statement: 'panic',
       log_min_duration_statement: '-1',
     };
-    for (const [name, value] of Object.entries({ ...quiet, password_encryption: 'scram-sha-256' })) {
+    const settings = { ...quiet, password_encryption: 'scram-sha-256', default_transaction_read_only: 'off' };
+    for (const [name, value] of Object.entries(settings)) {
       await connection.query(`SET ${name} = '${value}'`);
     }
+    await requireOwnSchema(connection, placeOf(local));
     const known = [standbyUser, 'pgcm'].filter((name) => existing.includes(name));
     const isThere = (statement: string): boolean =>
       known.some((name) => statement.startsWith(`CREATE ROLE ${quoteName(name)} `));
@@ -145,6 +148,26 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
       if (!isThere(statement)) await connection.query(statement);
     }
   });
+}
+
+/**
+ * Creates the schema `pgcm`. If it exists, no ordinary role may own it or a function in it. That role could replace the
+ * functions that pgcm calls.
+ */
+async function requireOwnSchema(connection: Connection, what: string): Promise<void> {
+  await connection.query('CREATE SCHEMA IF NOT EXISTS pgcm');
+  const [row] = await connection.query(
+    `SELECT pg_get_userbyid(owner)::text AS owner
+     FROM (SELECT nspowner FROM pg_namespace WHERE nspname = 'pgcm'
+           UNION SELECT proowner FROM pg_proc WHERE pronamespace = 'pgcm'::regnamespace) AS owners (owner)
+     WHERE NOT ${isTrustedOwner('owner')}`,
+  );
+  if (row === undefined) return;
+  throw new PgcmError(
+    'refused',
+    `${what}: the role ${JSON.stringify(row['owner'])} owns the schema pgcm in the database postgres, or a function in it. ` +
+      'pgcm would run that code as a superuser. Rename the schema, and try again: ALTER SCHEMA pgcm RENAME TO pgcm_old',
+  );
 }
 
 /**
@@ -188,7 +211,7 @@ async function runSql(
   signal: AbortSignal,
 ): Promise<void> {
   const settings = [
-    ...['exit_on_error=on', 'password_encryption=scram-sha-256'],
+    ...['exit_on_error=on', 'password_encryption=scram-sha-256', `search_path=${SAFE_SEARCH_PATH}`],
     // The statements must not appear in the log, because one of them contains the password.
     ...['log_min_error_statement=panic', 'log_statement=none', 'log_min_duration_statement=-1'],
   ];

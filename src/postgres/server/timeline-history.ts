@@ -16,6 +16,7 @@ import {
   type Connection,
   type PostgresOptions,
 } from '../client/connection.js';
+import { isTrustedOwner } from '../../domain/session-settings.js';
 import { parsePosition } from '../../domain/wal-position.js';
 
 /** A primary's current timeline and its ancestors. `history` is sorted oldest first. */
@@ -33,6 +34,12 @@ const INVALID_SCHEMA = '3F000';
 
 /** An SQL function that returns the timeline history file. docs/manual.md explains how to create the function. */
 const HISTORY_FUNCTION = 'pgcm.timeline_history()';
+
+/** Finds that function, unless an ordinary role controls it. Any role with CREATE on the database could have made it. */
+const TRUSTED_FUNCTION = `
+  SELECT proname FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace
+  WHERE nspname = 'pgcm' AND proname = 'timeline_history' AND pronargs = 0
+    AND ${isTrustedOwner('proowner')} AND ${isTrustedOwner('nspowner')}`;
 
 /**
  * Reads the timeline history of a running primary over TCP. pgcm calls the SECURITY DEFINER function
@@ -71,8 +78,10 @@ export async function readPrimaryHistory(
 
 async function historyFile(connection: Connection, timeline: number, what: string): Promise<string> {
   try {
-    const [row] = await connection.query(`SELECT ${HISTORY_FUNCTION} AS content`);
-    return textOf(row?.['content']);
+    if ((await connection.query(TRUSTED_FUNCTION)).length > 0) {
+      const [row] = await connection.query(`SELECT ${HISTORY_FUNCTION} AS content`);
+      return textOf(row?.['content']);
+    }
   } catch (error) {
     if (![UNDEFINED_FUNCTION, INVALID_SCHEMA, INSUFFICIENT_PRIVILEGE].includes(sqlState(error) ?? ''))
       throw error;

@@ -1,0 +1,50 @@
+/**
+ * Finds only PostgreSQL's own functions, operators and tables. With the default path, any role that may create a
+ * function in the schema `public` could have that function run with the rights of pgcm (CVE-2018-1058).
+ */
+export const SAFE_SEARCH_PATH = 'pg_catalog,pg_temp';
+
+/**
+ * The owner of a database can change all of these settings for every session in it, with ALTER DATABASE. Settings that
+ * the client sends at login take precedence. Each name must exist in every supported version of PostgreSQL.
+ *
+ * default_transaction_read_only is left out on purpose: pgcm has to notice a server that refuses writes.
+ */
+const SETTINGS = {
+  // Which code runs, and with whose rights.
+  search_path: SAFE_SEARCH_PATH,
+  role: 'none',
+  local_preload_libraries: '',
+  // What a statement and its result mean.
+  standard_conforming_strings: 'on',
+  array_nulls: 'on',
+  transform_null_equals: 'off',
+  client_encoding: 'UTF8',
+  DateStyle: 'ISO',
+  IntervalStyle: 'postgres',
+  extra_float_digits: '1',
+  bytea_output: 'hex',
+  // Whether a statement finishes. A standby refuses serializable transactions. pgcm has deadlines of its own.
+  default_transaction_isolation: 'read committed',
+  statement_timeout: '0',
+  lock_timeout: '0',
+  idle_session_timeout: '0',
+  idle_in_transaction_session_timeout: '0',
+  exit_on_error: 'off',
+  jit: 'off',
+  max_parallel_workers_per_gather: '0',
+};
+
+/** The value of the connection parameter `options` for every session that pgcm opens directly in PostgreSQL. */
+export const SESSION_OPTIONS = Object.entries(SETTINGS)
+  .map(([name, value]) => `-c ${name}=${value.replaceAll(' ', '\\ ')}`)
+  .join(' ');
+
+/** Turns off transaction_timeout. This cannot be done at login, because PostgreSQL 16 and older would refuse the name. */
+export const NO_TRANSACTION_TIMEOUT = 'SET transaction_timeout = 0';
+export const TRANSACTION_TIMEOUT_MIN_VERSION = 17;
+
+/** An SQL condition: the role with the oid `owner` could act as the role of this session anyway. */
+export function isTrustedOwner(owner: string): string {
+  return `pg_has_role(${owner}, current_user, 'MEMBER')`;
+}

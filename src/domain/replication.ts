@@ -77,7 +77,7 @@ export interface ReplicationSession {
   readonly ended: boolean;
   /**
    * Takes the advisory lock that protects synchronous_standby_names. If another session still has this lock after two
-   * seconds, pgcm terminates that session.
+   * seconds, pgcm terminates that session. Sessions of ordinary roles are terminated at once.
    */
   lock(signal: AbortSignal): Promise<void>;
   look(signal: AbortSignal): Promise<ReplicationSnapshot>;

@@ -18,15 +18,10 @@ import {
   type PostgresOptions,
   type Row,
 } from '../client/connection.js';
+import { takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
 
-/**
- * The key of an advisory lock in the `postgres` database. Only the session that holds this lock may change
- * synchronous_standby_names. This rule also applies to pgcm's resource agent.
- */
-export const NAMES_LOCK = 1_885_823_853;
-
-/** How long to wait for the lock before pgcm terminates the session that holds it. */
+/** How long another session of pgcm, or of a superuser, may keep the lock before pgcm terminates that session. */
 const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
 const LOCK_RETRY_INTERVAL: Milliseconds = 50;
 
@@ -39,15 +34,6 @@ const IDENTITY = `
          CASE WHEN pg_is_in_recovery() THEN 0
               ELSE ${WRITTEN_TIMELINE}::bigint
          END::float8 AS timeline`;
-
-/**
- * Terminates the session that holds the lock. For a bigint key, pg_locks shows the high 32 bits in classid and the low
- * 32 bits in objid, and objsubid is 1.
- */
-const END_HOLDER = `
-  SELECT pg_terminate_backend(pid) AS ended FROM pg_locks
-  WHERE locktype = 'advisory' AND classid = 0 AND objid = ${NAMES_LOCK} AND objsubid = 1 AND granted
-    AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND pid <> pg_backend_pid()`;
 
 const WRITE_RECORD = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'go on'); COMMIT`;
@@ -82,7 +68,7 @@ export class LockedSession implements ReplicationSession {
     const session = new LockedSession(options, connection);
     await session.#ask(signal, async (connection) => {
       await connection.ready();
-      const [row] = await connection.query(`SET search_path = pg_catalog;${IDENTITY}`);
+      const [row] = await connection.query(IDENTITY);
       session.#identity = {
         inRecovery: row?.['in_recovery'] !== false,
         system: String(row?.['system']),
@@ -103,9 +89,9 @@ export class LockedSession implements ReplicationSession {
   async lock(signal: AbortSignal): Promise<void> {
     const patient = monotonic() + LOCK_HOLDER_GRACE;
     const impatient = patient + this.#options.timeout;
-    while (!(await this.#tryLock(signal))) {
+    while (!(await this.#ask(signal, tryLock))) {
       const now = monotonic();
-      if (now > patient) await this.#endHolder(signal);
+      if (await this.#takeLock(now > patient ? 'anybody' : 'ordinary roles', signal)) return;
       if (now > impatient) {
         const why =
           'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
@@ -115,17 +101,12 @@ export class LockedSession implements ReplicationSession {
     }
   }
 
-  async #tryLock(signal: AbortSignal): Promise<boolean> {
-    const [row] = await this.#query(`SELECT pg_try_advisory_lock(${NAMES_LOCK}) AS locked`, signal);
-    return row?.['locked'] === true;
-  }
-
-  async #endHolder(signal: AbortSignal): Promise<void> {
-    await this.#privileged(
+  #takeLock(from: Parameters<typeof takeLock>[1], signal: AbortSignal): Promise<boolean> {
+    return this.#privileged(
       'terminate the session that holds the lock for synchronous_standby_names',
       'pg_signal_backend',
       signal,
-      (connection) => connection.query(END_HOLDER),
+      (connection) => takeLock(connection, from),
     );
   }
 

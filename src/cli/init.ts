@@ -22,15 +22,17 @@ export const run: Command<'init'> = async ({ config, signal, stdout }) => {
     return 0;
   }
   await runSteps(steps, stdout);
-  const join = `pgcm join ${host.address} --token ${await newToken(system)}`;
+  const join = `pgcm join ${host.address} --token`;
+  const [databaseToken, appToken] = [await newToken(system), await newToken(system, ['--app'])];
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
-  ${join}
+  ${join} ${databaseToken}
 
 On each host with an application, run:
-  ${join} --app
+  ${join} ${appToken} --app
 
-The token is valid for an hour, and up to 5 hosts can use it. For a new token, run: pgcm token
+Keep the first token off application hosts: it gives full control of the cluster.
+Each token is valid for an hour, and for up to 5 hosts. For a new one, run: pgcm token, or: pgcm token --app
 
 Connect:           psql '${connectionString('localhost')}'
 Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { installFromCondaForge, type CondaRequest } from './conda-forge.js';
 import { PlaygroundError } from './errors.js';
@@ -16,12 +17,30 @@ export const nodeVersion = '24';
 export async function nodeForHosts(release: Release, request: CondaRequest): Promise<string> {
   const installed = await installFromCondaForge('nodejs', nodeVersion, request);
   if (installed !== undefined) return installed;
-  const { variables } = process.config as { variables: { node_shared?: boolean } };
-  if (release.name !== releaseOfThisRoot() && variables.node_shared === true) {
+  if (release.name !== releaseOfThisRoot() && usesSystemLibrary('libnode')) {
     throw new PlaygroundError(
       `The playground hosts cannot run ${process.execPath}. This Node.js binary needs the shared libraries of this machine, but the hosts use a different Debian release (${release.name}).` +
         ' Install micromamba, use Node.js from nodejs.org, or give the hosts the same Debian release as this machine.',
     );
   }
   return dirname(dirname(process.execPath));
+}
+
+/** Names the Node.js in a folder that nodeForHosts() has returned. */
+export function describeNode(folder: string): string {
+  return folder === dirname(dirname(process.execPath))
+    ? `Node.js ${process.versions.node} from ${process.execPath}`
+    : `Node.js ${nodeVersion} from conda-forge`;
+}
+
+/** The Debian packages that pgcm's package depends on if it is built with this Node.js, and that a fresh host lacks. */
+export function packagesForLocalNode(): readonly string[] {
+  return [
+    ...(usesSystemLibrary('libnode') ? ['nodejs'] : []),
+    ...(usesSystemLibrary('libatomic') ? ['libatomic1'] : []),
+  ];
+}
+
+function usesSystemLibrary(name: string): boolean {
+  return new RegExp(` (/usr)?/lib/\\S*${name}\\.so`).test(readFileSync('/proc/self/maps', 'utf8'));
 }

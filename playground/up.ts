@@ -6,7 +6,7 @@ import { missingInCluster, type Missing } from './cluster.js';
 import { lookTimeoutMs } from './clusters/kind.js';
 import { clusterKinds, type ClusterName } from './clusters/kinds.js';
 import { messageOf, PlaygroundError } from './errors.js';
-import { nodeForHosts } from './host-node.js';
+import { describeNode, nodeForHosts } from './host-node.js';
 import { ensureLayer } from './layer.js';
 import { takeLock, type Lock } from './lock.js';
 import { cacheRoot, makePrivate, playgroundPaths, repository, type PlaygroundPaths } from './paths.js';
@@ -92,6 +92,7 @@ export async function bringUp(
   try {
     const { start, packages } = options.instead ?? { start: 'docker/node-start', packages: undefined };
     const node = await nodeForHosts(release, { environment, log, signal });
+    log(`the hosts run ${describeNode(node)}`);
     const layer = await ensureLayer({
       ...{ cache: cacheRoot(environment), packages, release, paths, log, signal },
     });

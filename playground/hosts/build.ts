@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { packagesForLocalNode } from '../host-node.js';
 import { buildError, lockCache, runBuildScript } from '../layer.js';
 import { cacheRoot, makePrivate, type PlaygroundPaths } from '../paths.js';
 import type { Release } from '../release.js';
@@ -9,7 +10,10 @@ import type { Release } from '../release.js';
 const recipe = 1;
 
 /** The playground's hosts can install these packages and their dependencies without network access. */
-const packages = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'];
+const packages = [
+  ...['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'],
+  ...packagesForLocalNode(),
+];
 
 const deadlineMs = 30 * 60_000;
 /**

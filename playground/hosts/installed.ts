@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { PlaygroundError } from '../errors.js';
 import { repository } from '../paths.js';
 import { Hosts, type HostsOptions } from './hosts.js';
 
@@ -28,14 +29,18 @@ export async function debianPackage(): Promise<string> {
   return stdout.trim();
 }
 
-/**
- * Boots the four hosts from the README's installation example. Each gets the pgcm package as /root/pgcm.deb.
- * @param options.isInstalled whether to install the package, too
- */
-export async function bootReadmeHosts(options: HostsOptions & { isInstalled: boolean }): Promise<Hosts> {
+export interface ReadmeHostsOptions extends HostsOptions {
+  /** Whether to install the package, too. */
+  readonly isInstalled: boolean;
+  /** The path of the package. The default is the package of this checkout. */
+  readonly file?: string;
+}
+
+/** Boots the four hosts from the README's installation example. Each gets the pgcm package as /root/pgcm.deb. */
+export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Hosts> {
   const { isInstalled, log = () => undefined } = options;
   log('building the Debian package of pgcm');
-  const file = await debianPackage();
+  const file = options.file ?? (await debianPackage());
   const hosts = await Hosts.create(options);
   try {
     for (const name of names) {
@@ -56,14 +61,28 @@ export async function bootReadmeHosts(options: HostsOptions & { isInstalled: boo
   }
 }
 
+/** Finds the tokens in the output of `pgcm init`. Release 0.1.0 prints one token for both kinds of host. */
+export function tokensIn(output: string): Readonly<Record<'database' | 'app', string>> {
+  const joins = [...output.matchAll(/pgcm join .*--token (\S+).*/g)];
+  const isForApp = ([line]: RegExpMatchArray): boolean => / --app\b/.test(line);
+  const database = joins.find((join) => !isForApp(join))?.[1];
+  if (database === undefined) throw new PlaygroundError(`pgcm init printed no token:\n${output}`);
+  return { database, app: joins.find(isForApp)?.[1] ?? database };
+}
+
 /** Creates a cluster on hosts where pgcm is installed, with the same commands as in the README. */
 export async function createCluster(hosts: Hosts, log: (line: string) => void): Promise<void> {
   const run = (host: ReadmeHost, command: string): Promise<string> => {
     log(`${host}: ${command}`);
     return hosts.check(host, command, patient);
   };
-  const [join = ''] = /pgcm join .*/.exec(await run('pg01', 'pgcm init')) ?? [];
-  await Promise.all([run('pg02', join), run('pg03', join), run('app1', `${join} --app`)]);
+  const { database, app } = tokensIn(await run('pg01', 'pgcm init'));
+  const join = 'pgcm join pg01 --token';
+  await Promise.all([
+    run('pg02', `${join} ${database}`),
+    run('pg03', `${join} ${database}`),
+    run('app1', `${join} ${app} --app`),
+  ]);
   // The hosts joined in parallel, so each host knows only some of the etcd members. The systemd service pgcm-renew
   // updates each host's list of etcd members. Start that service now instead of waiting for its timer.
   await Promise.all(names.map((host) => run(host, 'systemctl start pgcm-renew')));

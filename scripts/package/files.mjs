@@ -1,6 +1,15 @@
 // Builds the directory tree of the Debian package.
 import { createHash } from 'node:crypto';
-import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  cpSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { filesBelow, inRepository } from '../lib/checkout.mjs';
@@ -56,10 +65,11 @@ export function addDocuments(root, { version, date, parts, texts }) {
 }
 
 /** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */
-export function addControl(root, { version, architecture }) {
-  const files = filesBelow(root);
+export function addControl(root, { version, architecture, depends }) {
+  const files = filesBelow(root).filter((file) => lstatSync(file).isFile());
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
-  const values = { version, architecture, size: String(Math.ceil(bytes / 1024)), ...ownUnits() };
+  const size = String(Math.ceil(bytes / 1024));
+  const values = { version, architecture, depends: depends.join(', '), size, ...ownUnits() };
   for (const name of ['control', 'preinst', 'postinst', 'prerm', 'postrm']) {
     const text = templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
     write(join(root, 'DEBIAN', name), text);
@@ -101,7 +111,7 @@ export function setModes(folder) {
   for (const entry of readdirSync(folder, { withFileTypes: true })) {
     const path = join(folder, entry.name);
     if (entry.isDirectory()) setModes(path);
-    else chmodSync(path, isProgram(path) ? 0o755 : 0o644);
+    else if (entry.isFile()) chmodSync(path, isProgram(path) ? 0o755 : 0o644);
   }
 }
 

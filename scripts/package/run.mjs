@@ -3,11 +3,14 @@ import { Problem } from '../lib/problem.mjs';
 
 /** How to install programs that a Debian machine might lack. */
 const installation = {
-  micromamba: 'see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html',
   'aarch64-linux-gnu-strip': 'apt install binutils-aarch64-linux-gnu',
   'x86_64-linux-gnu-strip': 'apt install binutils-x86-64-linux-gnu',
   readelf: 'apt install binutils',
 };
+
+export function isInstalled(program) {
+  return spawnSync(program, ['--version'], { stdio: 'ignore', timeout: 30_000 }).status === 0;
+}
 
 /**
  * Runs a program, and waits until it exits. The variables in `environment` are added to the program's environment.

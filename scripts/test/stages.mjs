@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { compiled, inRepository, repository } from '../lib/checkout.mjs';
 import { Problem } from '../lib/problem.mjs';
@@ -111,6 +111,17 @@ async function nodeOfPackage() {
   const { nodeVersion } = await import(compiled('playground/host-node'));
   const folder = await fromCondaForge('nodejs', nodeVersion);
   return folder === undefined ? process.execPath : join(folder, 'bin/node');
+}
+
+/** Says which Node.js the playground's hosts use. A failed download is reported by the stages that need it. */
+async function sayNode() {
+  const { describeNode } = await import(compiled('playground/host-node'));
+  try {
+    say(`the test hosts run ${describeNode(dirname(dirname(await nodeOfPackage())))}`);
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    say(error.message);
+  }
 }
 
 /** Plans the contract tests. If PGCM_POSTGRESQL is set, they use that PostgreSQL version instead of Debian's. */
@@ -225,6 +236,7 @@ export async function runTests({ parts: wanted, pattern, isQuick, needsMachine, 
   if (needsMachine && !installsFirst) {
     stages.unshift({ name: 'packages', plan: () => installPackages(signal, stop) });
   }
+  if (needsMachine) await sayNode();
   const planned = [];
   for (const stage of stages) planned.push(await planStage(stage, { pattern, isQuick, signal }));
   const jobs = planned.flatMap((stage) => stage.jobs.map((job) => ({ stage, job })));

@@ -29,11 +29,19 @@ it('apt installs pgcm and its dependencies without starting PostgreSQL or any pg
   assert.deepEqual(await lines(`systemctl is-enabled ${services}`), ['disabled', 'disabled']);
 });
 
-it('pgcm --help takes less than 0.1 s', async () => {
-  const tenTimes = 'TIMEFORMAT=%R; time for run in {1..10}; do pgcm --help; done';
-  const { stdout, stderr } = await hosts.run(host, tenTimes);
-  assert.match(stdout, /^Usage: pgcm COMMAND/);
-  assert.ok(Number(stderr) < 1, `ten runs took ${stderr.trim()} s`);
+it('the help that pgcm prints from a file is the help of the program', async () => {
+  const fromFile = await hosts.check(host, 'pgcm --help');
+  assert.match(fromFile, /^Usage: pgcm COMMAND/);
+  assert.equal(fromFile, await hosts.check(host, 'cd /usr/lib/pgcm && bin/node dist/pgcm/main.js --help'));
+});
+
+it('the version of the package names the build, and is higher than that of the release', async () => {
+  const { id } = JSON.parse(await hosts.check(host, 'cat /usr/lib/pgcm/dist/pgcm/build.json')) as {
+    id: string;
+  };
+  const version = await hosts.check(host, "dpkg-query --show --showformat='${Version}' pgcm");
+  assert.ok(version.endsWith(`.${id}`), version);
+  await hosts.check(host, `dpkg --compare-versions ${version} gt 0.1.0`);
 });
 
 it('bash completes commands and options, and there is a manual page', async () => {

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
-import { primaryIsReplaced, primaryMoves } from './under-load.js';
+import { primaryIsReplaced } from './under-load.js';
 
-export const onlyInFullRun = 'a faster contract test already moves the primary with a real Patroni';
+export const onlyInFullRun = '`patroni-switchover` already moves the primary with Patroni';
 
 /**
  * Patroni replaces a lost primary only when the leader lock expires, after `ttl` seconds. To keep the test short,
@@ -33,8 +33,6 @@ describe('a cluster with Patroni', () => {
         `both pgcm and PgBouncer should be running on ${host}`,
       );
   });
-
-  primaryMoves(() => cluster);
 
   it('can move its primary while pgcm is down. Once restarted, pgcm publishes the new primary', async () => {
     const old = await cluster.primary();

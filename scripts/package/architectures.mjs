@@ -1,0 +1,11 @@
+/**
+ * The architectures that the package can be built for, by Debian's names. `platform` is conda-forge's name for the
+ * architecture. `strip` is the program that removes debugging symbols.
+ */
+export const architectures = {
+  amd64: { platform: 'linux-64', strip: 'x86_64-linux-gnu-strip' },
+  arm64: { platform: 'linux-aarch64', strip: 'aarch64-linux-gnu-strip' },
+};
+
+/** The architecture of the running Node.js. */
+export const ownArchitecture = process.arch === 'x64' ? 'amd64' : process.arch;

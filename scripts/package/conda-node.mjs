@@ -1,0 +1,75 @@
+// Node.js from conda-forge, for the Debian package. It is available for every architecture, whatever this machine has.
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { filesBelow } from '../lib/checkout.mjs';
+import { timed } from '../lib/say.mjs';
+import { architectures } from './architectures.mjs';
+import { isInstalled, run } from './run.mjs';
+
+/** Every Debian host has these libraries, because they belong to the package libc6. */
+const ofDebian = /^(lib(c|m|dl|rt|pthread|resolv)\.so\.\d|ld-linux)/;
+
+/**
+ * @param {object} request
+ * @param {string} request.version the major version of Node.js
+ * @param {string} request.cache the folder for downloads
+ * @param {string} request.home the folder into which the Debian package will install Node.js
+ * @returns {import('./node.mjs').NodeSource | undefined} undefined if a download is needed but micromamba is missing
+ */
+export function condaNode(request) {
+  const { architecture, version, cache } = request;
+  const prefix = join(cache, `node-${version}-${architecture}`);
+  if (!existsSync(prefix) && !isInstalled('micromamba')) return undefined;
+  return {
+    description: `contains Node.js ${version} from conda-forge`,
+    addTo: (target) => {
+      if (!existsSync(prefix)) download(prefix, request);
+      return { parts: copy(prefix, target, architecture), depends: ['libc6 (>= 2.28)'] };
+    },
+  };
+}
+
+function copy(prefix, target, architecture) {
+  for (const folder of ['bin', 'lib']) mkdirSync(join(target, folder), { recursive: true });
+  const copied = ['bin/node'];
+  // `copied` grows during the loop, so indirect dependencies are copied too.
+  for (const file of copied) {
+    copyFileSync(join(prefix, file), join(target, file));
+    const libraries = librariesOf(join(target, file)).filter((name) => !ofDebian.test(name));
+    copied.push(...libraries.map((name) => `lib/${name}`).filter((path) => !copied.includes(path)));
+  }
+  run(architectures[architecture].strip, ['--strip-unneeded', ...copied.map((file) => join(target, file))]);
+  return condaParts(prefix, copied);
+}
+
+function download(folder, { architecture, version, home }) {
+  timed(`Node.js ${version} from conda-forge`, () => {
+    const unfinished = `${folder}-unfinished`;
+    rmSync(unfinished, { recursive: true, force: true });
+    run('micromamba', [
+      ...['create', '--yes', '--override-channels', '--channel', 'conda-forge'],
+      ...['--platform', architectures[architecture].platform],
+      ...['--prefix', unfinished, '--relocate-prefix', home, `nodejs=${version}`],
+    ]);
+    renameSync(unfinished, folder);
+  });
+}
+
+function librariesOf(file) {
+  const dynamic = run('readelf', ['--dynamic', '--wide', file]);
+  return [...dynamic.matchAll(/\(NEEDED\).*\[(.*)\]/g)].map(([, name]) => name);
+}
+
+/** The conda-forge packages that contain these files. */
+export function condaParts(prefix, files) {
+  const folder = join(prefix, 'conda-meta');
+  return readdirSync(folder)
+    .filter((name) => name.endsWith('.json'))
+    .map((name) => JSON.parse(readFileSync(join(folder, name), 'utf8')))
+    .filter((found) => found.files.some((file) => files.includes(file)))
+    .map(({ name, version, license, extracted_package_dir: source }) => ({
+      name: `${name} ${version}`,
+      licence: license,
+      texts: filesBelow(join(source, 'info/licenses')),
+    }));
+}

@@ -1,0 +1,20 @@
+// The version of the Debian package. apt upgrades only to a higher version, so each later build needs one.
+import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { repository } from '../lib/checkout.mjs';
+
+/** For example 0.1.0+20261226124500.a08b58f037ad. It sorts after 0.1.0 and after earlier builds, but before 0.1.1. */
+export function packageVersion(release, date, buildId) {
+  return `${release}+${date.toISOString().replace(/\D/g, '').slice(0, 14)}.${buildId}`;
+}
+
+/** Returns the date of the last commit. If there are uncommitted changes, or there is no git, returns the current time. */
+export function dateOfCheckout(checkout = repository) {
+  const git = (...args) => spawnSync('git', args, { cwd: checkout, encoding: 'utf8' });
+  // Without this check, git would answer for a repository that only contains the folder.
+  const changes = existsSync(join(checkout, '.git')) && git('--no-optional-locks', 'status', '--porcelain');
+  const isCommitted = changes && changes.status === 0 && changes.stdout === '';
+  const committed = isCommitted ? Number(git('log', '-1', '--format=%ct').stdout) : 0;
+  return new Date((committed || Math.floor(Date.now() / 1000)) * 1000);
+}

@@ -1,0 +1,133 @@
+/** Helpers for a cluster that was installed from the Debian package, on the hosts of the README. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { build } from 'rolldown';
+import { lostAndDoubt } from '../../bench/measure.js';
+import type { LoadConfig, LoadRecord } from '../../bench/records.js';
+import type { RunResult } from '../../playground/exec.js';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { repository } from '../../playground/paths.js';
+import { eventually } from '../support/eventually.js';
+
+const connection = 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass';
+
+/** Runs a statement as an application does, through the PgBouncer of the host. */
+export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Promise<string> {
+  return (
+    await hosts.check(host, `psql -XAtq -v ON_ERROR_STOP=1 '${connection}'`, { input: statement })
+  ).trim();
+}
+
+/** Waits until `pgcm status` on this host finds no problem. @returns its output */
+export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
+  let said = '';
+  const isWell = async (): Promise<boolean> => {
+    const { status, stdout, stderr } = await hosts.run(host, 'pgcm status');
+    said = stdout + stderr;
+    return status === 0 && stdout.includes('All is well.');
+  };
+  await eventually(isWell, { limit: 90_000, every: 200, what: `all is well for ${host}` }).catch(
+    (error: unknown) => assert.fail(`${String(error)}\n${said}`),
+  );
+  return said;
+}
+
+/** Runs `pgcm failover` on the host `on`, and checks that the application host then writes to the target. */
+export async function switchOver(hosts: Hosts, on: ReadmeHost, target: ReadmeHost): Promise<void> {
+  await untilWell(hosts, on);
+  await hosts.check(on, `pgcm failover --to ${target}`, { timeoutMs: 120_000 });
+  const server = 'select host(inet_server_addr()), pg_is_in_recovery()';
+  assert.equal(await sql(hosts, 'app1', server), `${readmeHosts[target]}|f`);
+}
+
+/** Clients that insert rows through the PgBouncer of their own host, and never repeat a failed insert. */
+export class Writers {
+  private constructor(
+    private readonly hosts: Hosts,
+    private readonly outputs: ReadonlyMap<ReadmeHost, Promise<RunResult>>,
+  ) {}
+
+  static async start(hosts: Hosts, names: readonly ReadmeHost[]): Promise<Writers> {
+    await copyProgram(hosts, names);
+    const outputs = new Map<ReadmeHost, Promise<RunResult>>();
+    for (const name of names) {
+      await sql(hosts, name, `create table ${tableOf(name)} (id bigint primary key, client int not null)`);
+      outputs.set(name, runClients(hosts, name));
+    }
+    const writers = new Writers(hosts, outputs);
+    await writers.untilAllWrite();
+    return writers;
+  }
+
+  /** Waits until every client has inserted one more row. */
+  async untilAllWrite(): Promise<void> {
+    const tables = [...this.outputs.keys()].map(
+      (name) => `select '${name}' as host, * from ${tableOf(name)}`,
+    );
+    const query = `select host, client, count(*) from (${tables.join(' union all ')}) as rows group by 1, 2`;
+    const counts = async (): Promise<readonly string[]> => (await sql(this.hosts, 'app1', query)).split('\n');
+    const before = await counts();
+    const all = this.outputs.size * clients;
+    await eventually(async () => (await counts()).filter((one) => !before.includes(one)).length === all, {
+      limit: 60_000,
+      every: 200,
+      what: 'every client has inserted one more row',
+    });
+  }
+
+  /** Stops the clients. Fails if a client has seen an error, or if an acknowledged row is missing. */
+  async stopAndCheck(): Promise<void> {
+    await this.untilAllWrite();
+    for (const [name, output] of this.outputs) {
+      await this.hosts.check(name, 'kill $(cat /run/writers.pid)');
+      const { status, stdout, stderr } = await output;
+      assert.equal(status, 0, stderr);
+      const records = stdout
+        .trim()
+        .split('\n')
+        .map((line) => JSON.parse(line) as LoadRecord);
+      const failures = records.filter((record) => record.kind === 'failure');
+      assert.deepEqual(failures, [], `clients on ${name} saw errors`);
+      const acks = records.filter((record) => record.kind === 'ack');
+      assert.notEqual(acks.length, 0);
+      const ids = (await sql(this.hosts, name, `select id from ${tableOf(name)}`)).split('\n').map(Number);
+      assert.deepEqual(lostAndDoubt(acks, failures, new Set(ids)).lost, [], `rows from ${name} are lost`);
+    }
+  }
+}
+
+/** The number of clients on each host. */
+const clients = 2;
+
+function tableOf(host: ReadmeHost): string {
+  return `written_on_${host}`;
+}
+
+/** The hosts have no npm packages, so they get the benchmark's clients and their libraries in one file. */
+async function copyProgram(hosts: Hosts, names: readonly ReadmeHost[]): Promise<void> {
+  const folder = mkdtempSync(join(tmpdir(), 'pgcm-writers-'));
+  try {
+    const file = join(folder, 'writers.mjs');
+    const input = join(repository, 'dist/bench/inside/load-main.js');
+    await build({ input, platform: 'node', logLevel: 'warn', output: { file, codeSplitting: false } });
+    for (const name of names) await hosts.copy(file, name, '/root/writers.mjs');
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+function runClients(hosts: Hosts, name: ReadmeHost): Promise<RunResult> {
+  // This is only an upper limit: the test stops the clients earlier.
+  const seconds = 1_800;
+  const config: LoadConfig = {
+    targets: [{ name, host: 'localhost', port: 6432, clients }],
+    ...{ table: tableOf(name), seconds, rate: 10, statementTimeoutMs: 60_000 },
+  };
+  const command =
+    'echo $$ >/run/writers.pid && exec env PGPASSFILE=/etc/pgcm/app.pgpass ' +
+    `/usr/lib/pgcm/bin/node /root/writers.mjs '${JSON.stringify(config)}'`;
+  return hosts.run(name, command, { timeoutMs: (seconds + 70) * 1_000 });
+}

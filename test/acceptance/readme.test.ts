@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { packageFile } from '../../src/util/package-root.js';
+import { switchOver, untilWell, Writers } from './installed-cluster.js';
+
+/** The installation commands in the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */
+const commands = [...readFileSync(packageFile('README.md'), 'utf8').matchAll(/^ {4}(\w+)\$ (.+)$/gm)].map(
+  ([, host = '', command = '']) => ({ host: host as ReadmeHost, command }),
+);
+
+describe("the README's installation on Debian hosts", () => {
+  let hosts: Hosts;
+  before(async () => {
+    hosts = await bootReadmeHosts({ name: 't-readme', isInstalled: true });
+  });
+  after(() => hosts.end());
+
+  it('creates a cluster with three database hosts and an application host', async () => {
+    const names = Object.keys(readmeHosts);
+    assert.deepEqual(
+      commands.map(({ host }) => host),
+      names,
+    );
+    const [init, ...joins] = commands;
+    assert.ok(init);
+    // The input answers apt's question.
+    const typed = { timeoutMs: 300_000, input: 'y\n' };
+    const tokens = tokensIn(await hosts.check(init.host, init.command, typed));
+    await Promise.all(
+      joins.map(({ host, command }) =>
+        hosts.check(host, command.replace('…', host === 'app1' ? tokens.app : tokens.database), typed),
+      ),
+    );
+    const status = await untilWell(hosts, 'app1');
+    for (const name of names) assert.match(status, new RegExp(`^${name} +${name} `, 'm'));
+  });
+
+  it('moves its primary while an application writes, without an error or a lost row', async () => {
+    const writers = await Writers.start(hosts, ['app1']);
+    await switchOver(hosts, 'pg01', 'pg02');
+    await writers.stopAndCheck();
+    await untilWell(hosts, 'pg01');
+  });
+});

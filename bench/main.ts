@@ -1,14 +1,17 @@
 /**
- * `npm run bench -- switchover|loss|peers|routes|idle`. The last line on standard output is the report, a JSON object.
+ * `npm run bench -- switchover|loss|peers|routes|idle|outage|start`. The last line on standard output is the report, a
+ * JSON object.
  */
 import { faultNames } from './faults.js';
 import { benchIdle } from './idle.js';
 import { benchLoss } from './loss.js';
+import { benchOutage } from './outage.js';
 import { etcdRoles } from './records.js';
 import { contenders } from './peers/contenders.js';
 import { benchPeers } from './peers/peers.js';
 import { benchRoutes } from './routes.js';
 import { oneOf, readArguments, runProgram, UsageError, wholeNumber } from './program.js';
+import { benchStart } from './start.js';
 import { benchSwitchover, benchWithPgbench, benchWithProxies } from './switchover.js';
 import { minRate, targetRate } from './under-load.js';
 import { clusterNames } from '../playground/clusters/kinds.js';
@@ -26,6 +29,8 @@ Benchmarks
               Markdown. docs/peers.md explains how each cluster is set up.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
+  outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
+  start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
 
 What \`switchover\` and \`loss\` report
   Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert.
@@ -87,7 +92,11 @@ Options of \`idle\`
   --settle SECONDS    how long to wait before the measurement (60)
   --seconds SECONDS   how long to measure (60)
 
-Options of all benchmarks except \`peers\` and \`routes\`
+Options of \`outage\` and \`start\`
+  --runs N            number of runs (5)
+  --seconds SECONDS   only with \`outage\`: how long etcd is down (10)
+
+Options of \`switchover\`, \`loss\` and \`idle\`
   --cluster KIND      the cluster manager: pacemaker, patroni or native (pacemaker)
   --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql
@@ -95,7 +104,7 @@ Options of all benchmarks except \`peers\` and \`routes\`
                       benchmark creates a new playground
   --keep              if the benchmark succeeds, do not remove the new playground
 
-Options of all benchmarks except \`routes\`
+Options of all benchmarks except \`routes\` and \`outage\`
   --release NAME      Debian release of the hosts: bookworm or trixie ($PGCM_RELEASE if set, else this machine's)
 `;
 
@@ -139,13 +148,21 @@ const status = await runProgram('bench', async (signal) => {
     process.stdout.write(help);
     return 0;
   }
-  if (!isBench(bench)) {
+  if (!isBench(bench) && bench !== 'outage' && bench !== 'start') {
     throw new UsageError(
       `${bench === undefined ? 'the name of the benchmark is missing' : `there is no benchmark '${bench}'`} (see --help)`,
     );
   }
   if (rest.length > 0) throw new UsageError(`unexpected argument '${rest.join(' ')}' (see --help)`);
   const print = stopwatch((line) => console.error(line));
+  const runs = wholeNumber('runs', values.runs, 1);
+  if (bench === 'outage') {
+    return benchOutage({ runs, seconds: wholeNumber('seconds', values.seconds ?? '10', 1) }, print, signal);
+  }
+  if (bench === 'start') {
+    console.log(JSON.stringify(await benchStart({ runs, release: values.release, print, signal })));
+    return 0;
+  }
   const seconds = wholeNumber('seconds', values.seconds ?? defaultSeconds[bench], 1);
   const proxies = wholeNumber('proxies', values.proxies ?? defaultProxies[bench], 0);
   if (bench === 'routes') {
@@ -154,7 +171,7 @@ const status = await runProgram('bench', async (signal) => {
     return benchRoutes({ proxies: Math.max(1, proxies), puts, kill, idleSeconds: seconds, print, signal });
   }
   const switchover = {
-    runs: wholeNumber('runs', values.runs, 1),
+    runs,
     clients: wholeNumber('clients', values.clients ?? defaultClients[bench], 1),
     breakdown: values.breakdown,
     print,

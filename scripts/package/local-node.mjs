@@ -72,7 +72,7 @@ function dependenciesOfCopy(program, target) {
   const minors = needs
     .filter((section) => section.startsWith(target))
     .flatMap((section) => [...section.matchAll(/\(GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor)));
-  const others = [...new Set(owners)].filter((name) => name !== 'libc6').sort();
+  const others = [...new Set(owners)].filter((name) => name !== 'libc6');
   return [`libc6 (>= 2.${Math.max(28, ...minors)})`, ...others];
 }
 

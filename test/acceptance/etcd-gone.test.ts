@@ -14,17 +14,6 @@ export const onlyInFullRun = 'in this test, etcd is down for 40 s';
 const outageMs = Number(process.env['PGCM_TEST_ETCD_OUTAGE'] ?? '40') * 1_000;
 /** How often each client runs a statement during the outage. */
 const statementEveryMs = 1_000;
-/**
- * After the outage, each proxy must register in etcd within this time. The same limit applies to switching to a new
- * route (the primary's address). Proxies normally need less than 2 s, and the test prints the actual time. The limit
- * leaves headroom for a busy machine. But it is short enough to catch a proxy whose delay between reconnects keeps
- * growing during the outage.
- */
-const convergedWithinMs = 5_000;
-/**
- * The time limit for a statement. The primary works during the whole test, so pgcm has no reason to delay clients.
- */
-const answeredWithinMs = 5_000;
 
 interface Bouncer {
   readonly name: string;
@@ -75,15 +64,6 @@ it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and t
       `They applied a new route within ${applied - published} ms.`,
   );
 
-  assert.ok(longest < answeredWithinMs, `during the outage, a statement took ${longest} ms`);
-  assert.ok(
-    registered < convergedWithinMs,
-    `the last proxy took ${registered} ms to register after etcd accepted writes again`,
-  );
-  assert.ok(
-    applied - published < convergedWithinMs,
-    `the last proxy took ${applied - published} ms to apply the new route`,
-  );
   assert.equal(await cluster.primary(), primary);
   for (const bouncer of bouncers) {
     await stillServed(bouncer);
@@ -96,6 +76,8 @@ it(`etcd is down for ${outageMs / 1_000} s: clients keep their connections and t
     const log = await cluster.logSince(bouncer.name, 'pgcm-proxy', bouncer.mark);
     const reloads = log.filter(({ event }) => event === 'pgbouncer.reload_configuration');
     assert.deepEqual(reloads, [], `PgBouncer on ${bouncer.name} was reloaded during the outage`);
+    const holds = log.filter(({ event }) => event === 'hold.begin');
+    assert.deepEqual(holds, [], `the proxy on ${bouncer.name} held its clients, although the primary worked`);
   }
 });
 

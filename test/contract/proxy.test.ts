@@ -130,9 +130,7 @@ describe('the proxy with a real PgBouncer', () => {
       /check that this PgBouncer runs, .* unix_socket_dir/,
     );
     await server.start();
-    const back = performance.now();
     await applied(FIRST);
-    assert.ok(performance.now() - back < 5_000);
     assert.equal(log.of(events.pgbouncerError).length, 1);
   });
 

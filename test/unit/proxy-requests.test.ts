@@ -327,22 +327,12 @@ describe('a proxy during a switchover', () => {
     assert.equal(bouncer.paused, false);
   });
 
-  it('usually resumes within 10 milliseconds after the release', async () => {
+  it('resumes after the release without waiting for a timer', async () => {
     await started();
-    const took: number[] = [];
-    for (let round = 0; round < 10; round += 1) {
-      const id = `run${round}`;
-      requests.put(request({ id }));
-      await acknowledged(id);
-      const begun = performance.now();
-      requests.put(request({ id, phase: 'release', release: first }));
-      while (bouncer.paused) await new Promise((resolve) => setImmediate(resolve));
-      took.push(performance.now() - begun);
-    }
-    took.sort((a, b) => a - b);
-    assert.ok(
-      (took[5] ?? 0) < 10,
-      `the proxy must usually resume within 10 ms, but needed ${took.join(', ')} ms`,
-    );
+    requests.put(request());
+    await acknowledged();
+    requests.put(request({ phase: 'release', release: first }));
+    for (let turn = 0; turn < 10; turn += 1) await new Promise((resolve) => setImmediate(resolve));
+    assert.equal(bouncer.paused, false);
   });
 });

@@ -1,0 +1,70 @@
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { packageFile } from '../../src/util/package-root.js';
+
+/** The types of the scripts in scripts/package, which are plain JavaScript. */
+interface Scripts {
+  readonly chooseNode: (request: { readonly architecture: string; readonly isLocal: boolean }) => {
+    readonly description: string;
+    readonly addTo: (target: string) => { readonly depends: readonly string[] };
+  };
+  readonly packageVersion: (release: string, date: Date, buildId: string) => string;
+  readonly dateOfCheckout: (checkout: string) => Date;
+}
+
+const load = async (name: string): Promise<Scripts> =>
+  (await import(pathToFileURL(packageFile('scripts/package', name)).href)) as Scripts;
+const { chooseNode } = await load('node.mjs');
+const { packageVersion, dateOfCheckout } = await load('version.mjs');
+
+const scratch = mkdtempSync(join(tmpdir(), 'pgcm-package-'));
+after(() => rmSync(scratch, { recursive: true }));
+
+describe('the Node.js of this machine in the package', () => {
+  const [own, foreign] = process.arch === 'arm64' ? ['arm64', 'amd64'] : ['amd64', 'arm64'];
+
+  it('is named, works in its new place, and declares what it needs', () => {
+    const node = chooseNode({ architecture: own, isLocal: true });
+    assert.ok(node.description.includes(process.execPath), node.description);
+    const target = join(scratch, 'home');
+    const { depends } = node.addTo(target);
+    assert.match(depends.join(', '), /^(libc6 \(>= 2\.\d+\)|nodejs \(>= 20)/);
+    const version = execFileSync(join(target, 'bin/node'), ['--print', 'process.version'], { env: {} });
+    assert.equal(version.toString().trim(), process.version);
+  });
+
+  it('is refused for another architecture', () => {
+    assert.throws(
+      () => chooseNode({ architecture: foreign, isLocal: true }),
+      new RegExp(`Build the package on a Debian machine with ${foreign}`),
+    );
+  });
+});
+
+describe('the version of the package', () => {
+  it('sorts after its release and after earlier builds, but before the next release', () => {
+    const rising = [
+      '0.1.0',
+      packageVersion('0.1.0', new Date('2026-09-30T23:59:59Z'), 'ffffffffffff'),
+      packageVersion('0.1.0', new Date('2026-10-01T00:00:00Z'), '000000000000'),
+      '0.1.1',
+    ];
+    for (const [index, higher] of rising.slice(1).entries()) {
+      const words = [rising[index] ?? '', 'lt', higher];
+      assert.equal(spawnSync('dpkg', ['--compare-versions', ...words]).status, 0, words.join(' '));
+    }
+  });
+
+  it('has the current time if there is no git history', () => {
+    const checkout = join(scratch, 'unpacked');
+    mkdirSync(checkout);
+    writeFileSync(join(checkout, 'package.json'), '{}');
+    const before = Math.floor(Date.now() / 1_000) * 1_000;
+    assert.ok(dateOfCheckout(checkout).getTime() >= before);
+  });
+});

@@ -5,7 +5,7 @@ import { replaceGenerated, table } from './markdown.js';
  * `pgcm supervise` runs PostgreSQL according to the rules in `decisions`. The functions below put the conditions of
  * these rules into words, for the table in docs/native.md.
  */
-const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => string } = {
+const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance mode is on',
   record: ([state]) =>
     state === 'unreadable'
@@ -14,6 +14,7 @@ const conditions: { readonly [K in keyof View]: (values: readonly View[K][]) => 
         ? 'this member has never seen an entitlement record'
         : 'the entitlement record is lost, damaged or too old, or belongs to another cluster',
   local: (states) => states.map((state) => localTexts[state]).join(' or '),
+  isFrozen: () => 'the postmaster has not answered for `hang-timeout`',
   isConfirmed: ([yes]) =>
     `the entitlement record ${yes === true ? 'names' : 'does not name'} this member as the primary`,
   isCutOff: () =>

@@ -17,11 +17,13 @@ import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
+import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
 import { ownAddresses } from '../setup/host.js';
 import { PostgresServer } from '../postgres/server/server.js';
+import { LastKnownFile } from '../postgres/sync/last-known-file.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
 import { seenRecord, storeSeenRecord } from '../postgres/sync/seen-record.js';
 import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
@@ -78,6 +80,8 @@ export async function nativeOptions(
     askStandby: (member, signal) => askStandby(options, member, signal),
     server: new PostgresServer(options, log),
     local: (onEnd) => new LocalRoleReader(local, onEnd),
+    probes: new PostgresLoginProbes(local),
+    lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     record: entitlementStore(etcd, config, log),
     coordination: coordinationStore(etcd, config, log),

@@ -24,6 +24,8 @@ export type LocalRole =
     }
   /** PostgreSQL rejects connections because it is starting up, recovering or shutting down. */
   | { readonly kind: 'starting' }
+  /** PostgreSQL is alive, but has no free slot for a connection of any kind. */
+  | { readonly kind: 'full' }
   /** PostgreSQL does not answer, or returns any other error. */
   | { readonly kind: 'silent'; readonly error: unknown };
 
@@ -34,5 +36,26 @@ export interface LocalRoles {
   /** Checks the disk of a primary by writing to it. @throws PgcmError if the write takes longer than `limit` */
   flush(limit: Milliseconds, signal: AbortSignal): Promise<void>;
 
+  /** Reads who must confirm commits, and who streams. Do not call this while `read()` runs. */
+  standbys(signal: AbortSignal): Promise<LocalStandbys>;
+
   close(): void;
+}
+
+export interface LocalStandbys {
+  /** The value of synchronous_standby_names. */
+  readonly names: string;
+  /** The application_name of each standby that streams from this member. */
+  readonly streaming: readonly string[];
+}
+
+/** `refused`: PostgreSQL has answered with an error. `down`: it does not run, or is starting up or shutting down. */
+export type LoginOutcome = 'accepted' | 'refused' | 'down' | 'hangs';
+
+/** Checks new connections to the PostgreSQL of this member. The methods throw only if the signal is aborted. */
+export interface LoginProbes {
+  login(limit: Milliseconds, signal: AbortSignal): Promise<LoginOutcome>;
+
+  /** Whether the postmaster leaves a new connection unanswered for `limit`. False if PostgreSQL does not run. */
+  isFrozen(limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
 }

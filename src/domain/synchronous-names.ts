@@ -50,6 +50,15 @@ export function followsList(place: number): boolean {
   return place > 0 && !followsBarrier(place);
 }
 
+export function isBarrier(value: string): boolean {
+  return value.includes(DUMMY_NAME);
+}
+
+/** The standbys in a value from `listOf` or `barrierAround`. */
+export function standbysIn(value: string): readonly string[] {
+  return [...value.matchAll(/"([^"]+)"/g)].map(([, name = '']) => name);
+}
+
 /** Sorts the names and puts each in double quotes. Member names never contain quotes, so no escaping is needed. */
 function quoted(standbys: Iterable<string>): readonly string[] {
   return [...standbys].sort().map((name) => `"${name}"`);

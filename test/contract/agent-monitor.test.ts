@@ -97,6 +97,18 @@ describe('what Pacemaker learns about the members', () => {
     await pg03.becomes(OCF.success);
   });
 
+  it('monitor fails if only the postmaster is frozen, so that open connections still work', async () => {
+    const { postmaster } = pg01;
+    sendSignal(postmaster, 'SIGSTOP');
+    try {
+      const { said } = await pg01.becomes(OCF.generic, { probe_timeout: '1' });
+      assert.match(said, /PostgreSQL has not answered a new connection for 1 s/);
+    } finally {
+      sendSignal(postmaster, 'SIGCONT');
+    }
+    await pg01.becomes(OCF.runningPromoted);
+  });
+
   it('while etcd is down, promoting pg02 fails, and pg01 and pg03 keep their scores', async () => {
     const scores = cluster.members.map((member) => member.sent('score'));
     await cluster.native.etcd.killAll();

@@ -28,6 +28,7 @@ const absences: Record<DecisionName, Absence> = {
   foreign: outside,
   remains: 'in the model, the leftover processes of a killed PostgreSQL exit on their own',
   'cut-off': outside,
+  frozen: 'in the model, a postmaster either works or is gone',
   stopped: { arena: 'native-diverged', leads: 'stuck' },
   'no-etcd': 'in the model, pgcm does nothing while etcd does not answer',
   'no-cluster': 'in the model, every member belongs to a cluster from the beginning',

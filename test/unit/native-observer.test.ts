@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { createServer, type AddressInfo } from 'node:net';
 import { beforeEach, describe, it } from 'node:test';
+import { lacksStandby } from '../../src/cluster/native/cut-off.js';
 import { decide, type DecisionName } from '../../src/cluster/native/decide.js';
 import { Observer, type LocalView } from '../../src/cluster/native/observer.js';
 import { SharedState } from '../../src/cluster/native/shared.js';
@@ -90,7 +91,11 @@ class Host {
           return host().isAnswered;
         },
       },
-      allStream: () => Promise.resolve(this.allStream),
+      logins: { isFrozen: false },
+      lacksStandby: (signal) => {
+        const found = { names: '', streaming: this.allStream ? ['pg02'] : [] };
+        return lacksStandby(member, shared, { standbys: () => Promise.resolve(found) }, signal);
+      },
       onCompared: () => undefined,
     });
   }

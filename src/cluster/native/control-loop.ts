@@ -183,7 +183,7 @@ export class ControlLoop implements Service {
       case 'wait':
         return;
       case 'start': {
-        const from = shared.upstream(primary);
+        const from = shared.source;
         await server.start(from, signal);
         observer.stream.follows = from;
         return;

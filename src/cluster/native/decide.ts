@@ -30,6 +30,8 @@ export interface View {
     | 'starting'
     | 'standby'
     | 'primary';
+  /** The postmaster has not answered a new connection for `hang-timeout`. */
+  readonly isFrozen?: boolean;
   /** The record names this member as the primary, and PostgreSQL here is on the timeline in the record. */
   readonly isConfirmed: boolean;
   /**
@@ -138,6 +140,12 @@ export const decisions = [
     when: { record: 'untrusted' },
     action: 'wait',
     why: 'the record in etcd is lost, is outdated, or belongs to another cluster',
+  },
+  {
+    name: 'frozen',
+    when: { isFrozen: true, local: ['starting', 'standby', 'primary'] },
+    action: 'stop',
+    why: 'the postmaster does not answer new connections, so nobody can log in',
   },
   {
     name: 'primary',

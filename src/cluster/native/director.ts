@@ -1,6 +1,7 @@
 import type { Server } from '../../domain/server.js';
 import type { Service } from '../../util/service-group.js';
 import type { Decision, View } from './decide.js';
+import type { LoginCheck } from './login-check.js';
 import type { LocalView, Observer } from './observer.js';
 import type { PromotionOptions } from './promotion.js';
 import type { SharedState } from './shared.js';
@@ -9,6 +10,7 @@ import type { SharedState } from './shared.js';
 export interface DirectedParts {
   readonly loop: Service;
   readonly observer: Observer;
+  readonly logins: Pick<LoginCheck, 'waitingSince'>;
   readonly shared: SharedState;
   readonly server: Server;
   readonly promotion: PromotionOptions;

@@ -4,12 +4,13 @@ import type { EntitlementStore } from '../../domain/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { ManagerInspection } from '../../domain/inspection.js';
+import type { LastKnownStore } from '../../domain/last-known.js';
 import type { Log } from '../../domain/log.js';
 import type { ReplicationControl } from '../../domain/replication.js';
 import type { Server } from '../../domain/server.js';
 import type { Registration } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import type { LocalRoles } from '../../domain/local-role.js';
+import type { LocalRoles, LoginProbes } from '../../domain/local-role.js';
 import { monotonic } from '../../util/clock.js';
 import { formatDuration } from '../../util/durations.js';
 import { sleep } from '../../util/deadline.js';
@@ -18,10 +19,13 @@ import { LogOnce } from '../../util/log-once.js';
 import { retryForever } from '../../util/retry.js';
 import { runServices, type Service } from '../../util/service-group.js';
 import { ControlLoop } from './control-loop.js';
+import { lacksStandby } from './cut-off.js';
 import type { Director } from './director.js';
 import { DiskCheck } from './disk-check.js';
 import { EtcdLeader, type EtcdLeaderOptions } from './etcd-leader.js';
 import { HostWatch } from './host-watch.js';
+import { LastKnownKeeper } from './last-known-keeper.js';
+import { LoginCheck } from './login-check.js';
 import { MAINTENANCE, withoutEtcd } from './obstacles.js';
 import { Observer } from './observer.js';
 import { Peers, type PeersOptions } from './peers.js';
@@ -37,6 +41,8 @@ export interface NativeOptions {
   readonly server: Server;
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
+  readonly probes: LoginProbes;
+  readonly lastKnown: LastKnownStore;
   readonly replication: ReplicationControl;
   readonly record: EntitlementStore;
   readonly coordination: CoordinationStore;
@@ -92,9 +98,11 @@ export class Native implements ClusterManager {
   readonly #shared: SharedState;
   readonly #changed = new Latest(0);
   readonly #observer: Observer;
+  readonly #lastKnown: LastKnownKeeper;
   #onPromotion: () => void = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
   #startsWithoutEtcd = false;
+  #isListed = false;
 
   constructor(options: NativeOptions) {
     const { self, server, replication, record, coordination, director, log } = options;
@@ -106,6 +114,7 @@ export class Native implements ClusterManager {
       // report in etcd (see second-opinion.ts).
       reporter.publish();
       loop.wake();
+      this.#lastKnown.wake();
     };
     this.#shared = new SharedState({
       ...{ member, record, coordination, onChange },
@@ -113,7 +122,12 @@ export class Native implements ClusterManager {
       heardAt: options.heardAt,
     });
     const shared = this.#shared;
+    this.#lastKnown = new LastKnownKeeper({ shared, store: options.lastKnown, log });
     const local = options.local(onChange);
+    const logins: LoginCheck = new LoginCheck({
+      ...{ probes: options.probes, hang: options.hang, onChange },
+      isPrimary: () => observer.isPrimary,
+    });
     const host = new HostWatch(options.silence, onChange, (span) => {
       const text =
         `pgcm on ${member} did not run for ${formatDuration(Math.round(span / 1_000) * 1_000)}, because this host was ` +
@@ -127,9 +141,9 @@ export class Native implements ClusterManager {
       isQuiet: () => host.isQuiet,
     });
     const observer = (this.#observer = new Observer({
-      ...{ member, shared, server, local, host, opinion },
+      ...{ member, shared, server, local, host, opinion, logins },
       ...{ isolation: options.isolation, hang: options.hang, dataDirectory: options.dataDirectory },
-      allStream: (standbys, signal) => this.#allStream(standbys, signal),
+      lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
       onCompared: onChange,
     }));
     const peers = new Peers({
@@ -161,7 +175,7 @@ export class Native implements ClusterManager {
     });
     const reporter = new Reporter({
       ...{ member, shared, opinion, registration: options.registration },
-      diskHangs: () => disk.hangs,
+      diskHangs: () => disk.hangs || logins.hangs,
     });
     const etcdLeader = new EtcdLeader({
       ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, moveLeader: options.moveLeader },
@@ -177,11 +191,14 @@ export class Native implements ClusterManager {
       peers,
       etcdLeader,
       disk,
+      logins,
+      this.#lastKnown,
       director === undefined
         ? running
         : {
             name: loop.name,
-            run: (signal) => director.run({ loop: running, observer, shared, server, promotion }, signal),
+            run: (signal) =>
+              director.run({ loop: running, observer, logins, shared, server, promotion }, signal),
           },
     ];
     this.builtIn = {
@@ -280,7 +297,8 @@ export class Native implements ClusterManager {
   }
 
   async #run(services: readonly Service[], signal: AbortSignal): Promise<void> {
-    await this.#retryUntilDone((on) => this.#shared.recall(on), signal);
+    const lastKnown = await this.#lastKnown.recall(signal);
+    await this.#retryUntilDone((on) => this.#shared.recall(on, lastKnown), signal);
     const [failure] = await runServices(services, signal);
     if (failure !== undefined) throw failure.error;
   }
@@ -290,15 +308,19 @@ export class Native implements ClusterManager {
    * already uses this member's name. This method then retries until an administrator has renamed one of the two.
    */
   async #registerAndWatch(signal: AbortSignal): Promise<void> {
-    const { coordination, registration, self, director } = this.#options;
+    const { coordination, registration, self } = this.#options;
     const onError = (error: unknown): void => {
-      const belongsToCluster = this.#shared.seen !== undefined || director !== undefined;
-      if (!hasCode(error, 'unavailable', 'timed-out') || !belongsToCluster) return;
+      if (!hasCode(error, 'unavailable', 'timed-out') || !this.#belongsToCluster) return;
       this.#startsWithoutEtcd = true;
       this.#changed.set(this.#changed.value + 1);
     };
     await this.#retryUntilDone((on) => coordination.list(self, on), signal, onError);
+    this.#isListed = true;
     if (!signal.aborted) await Promise.all([this.#shared.run(signal), registration.run(signal)]);
+  }
+
+  get #belongsToCluster(): boolean {
+    return this.#shared.seen !== undefined || this.#options.director !== undefined;
   }
 
   /** Retries `work` until it succeeds, or until the signal is aborted. Logs each problem once. */
@@ -324,14 +346,11 @@ export class Native implements ClusterManager {
    */
   async #runPostgres(loop: ControlLoop, signal: AbortSignal): Promise<void> {
     while (!signal.aborted && !this.#shared.isComplete && !this.#startsWithoutEtcd) {
+      // etcd may fail after it has listed this member, but before it has sent the state.
+      if (this.#isListed && this.#belongsToCluster && !this.#shared.hearsEtcd) break;
       this.#options.onTurn();
       await this.#changed.changed(REPEAT_INTERVAL, signal);
     }
     await loop.run(signal);
-  }
-
-  async #allStream(standbys: readonly string[], signal: AbortSignal): Promise<boolean> {
-    const { walsenders } = await this.#options.replication.lookAnew(signal);
-    return standbys.every((name) => walsenders.some((one) => one.name === name && one.state === 'streaming'));
   }
 }

@@ -7,6 +7,7 @@ import { monotonic } from '../../util/clock.js';
 import { formatDuration } from '../../util/durations.js';
 import type { View } from './decide.js';
 import type { HostWatch } from './host-watch.js';
+import type { LoginCheck } from './login-check.js';
 import type { SecondOpinion } from './second-opinion.js';
 import type { SharedState } from './shared.js';
 import { StreamCheck } from './stream-check.js';
@@ -19,8 +20,9 @@ export interface ObserverOptions {
   readonly local: Pick<LocalRoles, 'read'>;
   readonly host: Pick<HostWatch, 'watch' | 'state'>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
-  /** Checks whether all the given standbys are streaming from this member. */
-  readonly allStream: (standbys: readonly string[], signal: AbortSignal) => Promise<boolean>;
+  readonly logins: Pick<LoginCheck, 'isFrozen'>;
+  /** Whether at least one promotable standby is not streaming from this member. */
+  readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
   /** The option isolation-timeout. */
@@ -94,6 +96,11 @@ export class Observer {
     return this.#answered !== undefined && this.unansweredSince === undefined;
   }
 
+  /** Whether PostgreSQL was a primary when it last answered. */
+  get isPrimary(): boolean {
+    return this.#answered?.state === 'primary';
+  }
+
   constructor(options: ObserverOptions) {
     this.#options = options;
     this.stream = new StreamCheck(options);
@@ -109,11 +116,13 @@ export class Observer {
     const { isClaimed } = shared;
     const primary = await this.#primary(record, local.state, isClaimed, signal);
     this.isSure =
-      shared.hearsEtcd || (local.state === 'primary' ? !(await this.#lacksStandby(signal)) : local.streams);
+      shared.hearsEtcd ||
+      (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
     const view: View = {
-      maintenance: shared.coordination?.maintenance ?? false,
+      maintenance: shared.maintenance,
       record: this.#recordState(),
       local: local.state,
+      isFrozen: this.#options.logins.isFrozen,
       isConfirmed: record?.primary === member && record.timeline === local.timeline,
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
@@ -199,6 +208,10 @@ export class Observer {
       this.#answered = undefined;
       this.unansweredSince = undefined;
       return only('starting');
+    }
+    if (kind === 'full') {
+      this.unansweredSince = undefined;
+      return this.#answered ?? { ...only('starting'), isKnown: false };
     }
     const now = monotonic();
     this.unansweredSince ??= now;
@@ -290,14 +303,6 @@ export class Observer {
         position: shared.report(name)?.position ?? 0n,
       })),
     );
-  }
-
-  /** Whether at least one promotable standby is not streaming from this member. */
-  async #lacksStandby(signal: AbortSignal): Promise<boolean> {
-    const { shared, member, allStream } = this.#options;
-    if (shared.record?.kind !== 'record') return false;
-    const standbys = [...shared.record.record.entitled.keys()].filter((name) => name !== member);
-    return standbys.length > 0 && !(await allStream(standbys, signal));
   }
 }
 

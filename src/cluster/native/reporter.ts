@@ -9,7 +9,7 @@ export interface ReporterOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
-  /** Whether disk I/O hangs on this member. Only the primary reports a hanging disk. */
+  /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
   readonly diskHangs: () => boolean;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }

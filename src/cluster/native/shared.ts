@@ -14,6 +14,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/entitlement.js';
+import type { LastKnown } from '../../domain/last-known.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
@@ -61,6 +62,7 @@ export class SharedState {
   #record: EntitlementReading | undefined;
   #coordination: Coordination | undefined;
   #seen: SeenRecord | undefined;
+  #recalled: LastKnown | undefined;
   /** The claim of the promotion in progress, and when this member first saw it. */
   #claim: (Claim & { readonly since: Milliseconds }) | undefined;
   /** How many claims of each member have failed since the last promotion. */
@@ -90,6 +92,23 @@ export class SharedState {
   /** The newest record that this member has ever seen. */
   get seen(): SeenRecord | undefined {
     return this.#seen;
+  }
+
+  /** What etcd told this member before pgcm was restarted. Use it only until etcd answers. */
+  get recalled(): LastKnown | undefined {
+    return this.#recalled;
+  }
+
+  get maintenance(): boolean {
+    return (this.#coordination ?? this.#recalled)?.maintenance ?? false;
+  }
+
+  /** The member from which PostgreSQL should stream when it starts. */
+  get source(): Upstream | undefined {
+    if (this.isComplete) return this.upstream(this.trusted?.primary ?? '');
+    const { primary, highest } = this.#recalled ?? {};
+    // If this member has seen a later claim, the recalled primary has probably been replaced.
+    return highest === this.#seen?.timeline && primary?.name !== this.#options.member ? primary : undefined;
   }
 
   /** The record, if it can be trusted. */
@@ -152,8 +171,9 @@ export class SharedState {
   }
 
   /** Reads the newest record that this member had seen before pgcm was restarted. Call this method before `run`. */
-  async recall(signal: AbortSignal): Promise<void> {
+  async recall(signal: AbortSignal, lastKnown?: LastKnown): Promise<void> {
     this.#seen = await this.#options.memory.read(signal);
+    this.#recalled = lastKnown?.system === this.#seen?.system ? lastKnown : undefined;
   }
 
   /**

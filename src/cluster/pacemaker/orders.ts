@@ -361,6 +361,10 @@ export class Orders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
+      const { waitingSince } = this.#parts?.logins ?? {};
+      if (waitingSince !== undefined && monotonic() - waitingSince > 1_000 * limit) {
+        return { status: OCF.error, text: `PostgreSQL has not answered a new connection for ${limit} s` };
+      }
       // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. An
       // earlier answer would say "standby", even if PostgreSQL is a slow primary. Pacemaker would then restart
       // PostgreSQL.

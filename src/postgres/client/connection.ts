@@ -1,5 +1,6 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { newClient, type NewClient, type PostgresTls } from './login.js';
 
@@ -111,6 +112,11 @@ export class Connection {
     }
   }
 
+  /** Says goodbye, so that PostgreSQL does not count the session as abandoned. */
+  logOut(): Promise<void> {
+    return this.#pg.client.end();
+  }
+
   /** Destroys the socket. A graceful disconnect would hang if the server is frozen. */
   destroy(): void {
     this.#pg.socket.destroy();
@@ -121,6 +127,7 @@ export class Connection {
 export class SpareConnection {
   readonly #options: PostgresOptions;
   #spare: Connection | undefined;
+  #retryAt: Milliseconds = 0;
 
   constructor(options: PostgresOptions) {
     this.#options = options;
@@ -128,10 +135,11 @@ export class SpareConnection {
 
   /** Opens the spare connection in the background, unless it is already open. */
   keep(): void {
-    if (this.#spare?.ended === false) return;
+    if (this.#spare?.ended === false || monotonic() < this.#retryAt) return;
     const spare = Connection.start(this.#options);
     this.#spare = spare;
-    spare.ready().catch(() => {
+    spare.ready().catch((error: unknown) => {
+      if (sqlState(error) === TOO_MANY_CONNECTIONS) this.#retryAt = monotonic() + PAUSE_WHILE_FULL;
       if (this.#spare === spare) this.#spare = undefined;
     });
   }
@@ -185,6 +193,10 @@ export function sqlState(error: unknown): string | undefined {
 }
 
 export const INSUFFICIENT_PRIVILEGE = '42501';
+export const TOO_MANY_CONNECTIONS = '53300';
+
+/** How long to wait after PostgreSQL had no free connection slot. It logs each login that it refuses. */
+export const PAUSE_WHILE_FULL: Milliseconds = 5_000;
 
 /**
  * An SQL expression for the current timeline of a primary. It reads the first 8 hex digits of the current WAL file's

@@ -1,14 +1,14 @@
-import type { LocalRole, LocalRoles } from '../../domain/local-role.js';
+import type { LocalRole, LocalRoles, LocalStandbys } from '../../domain/local-role.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import {
-  Connection,
   sqlState,
   textOf,
   WRITTEN_TIMELINE,
   type PostgresOptions,
-  type Row,
+  TOO_MANY_CONNECTIONS,
 } from './connection.js';
+import { KeptConnection } from './kept-connection.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
@@ -24,6 +24,10 @@ const QUERY = `
  */
 const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'health'); COMMIT`;
+
+const STANDBYS = `
+  SELECT current_setting('synchronous_standby_names') AS names,
+         ARRAY(SELECT application_name FROM pg_stat_replication WHERE state = 'streaming') AS streaming`;
 
 const CANNOT_CONNECT_NOW = '57P03';
 
@@ -56,6 +60,7 @@ export class LocalRoleReader implements LocalRoles {
     } catch (error) {
       if (signal.aborted) throw error;
       const cause = error instanceof Error ? error.cause : undefined;
+      if (sqlState(cause) === TOO_MANY_CONNECTIONS) return { kind: 'full' };
       return sqlState(cause) === CANNOT_CONNECT_NOW ? { kind: 'starting' } : { kind: 'silent', error };
     }
   }
@@ -65,49 +70,17 @@ export class LocalRoleReader implements LocalRoles {
     await this.#disk.query(FLUSH, signal, limit);
   }
 
+  async standbys(signal: AbortSignal): Promise<LocalStandbys> {
+    const [row] = await this.#role.query(STANDBYS, signal);
+    const streaming = row?.['streaming'];
+    return {
+      names: textOf(row?.['names']),
+      streaming: Array.isArray(streaming) ? streaming.map(textOf) : [],
+    };
+  }
+
   close(): void {
     this.#role.close();
     this.#disk.close();
-  }
-}
-
-/** A connection that stays open for the next query. After an error, the next query opens a new connection. */
-class KeptConnection {
-  readonly #options: PostgresOptions;
-  readonly #onEnd: () => void;
-  #connection: Connection | undefined;
-
-  constructor(options: PostgresOptions, onEnd: () => void) {
-    this.#options = options;
-    this.#onEnd = onEnd;
-  }
-
-  /** @param limit the time limit for the query, and for the login if the query needs a new connection */
-  async query(sql: string, signal: AbortSignal, limit = this.#options.timeout): Promise<readonly Row[]> {
-    const connection =
-      this.#connection ??
-      Connection.start({ ...this.#options, timeout: limit }, () => this.#forget(connection));
-    this.#connection = connection;
-    const ask = async (): Promise<readonly Row[]> => {
-      await connection.ready();
-      return connection.query(sql);
-    };
-    try {
-      return await connection.withTimeout(signal, ask, limit);
-    } catch (error) {
-      this.#connection = undefined;
-      throw error;
-    }
-  }
-
-  close(): void {
-    this.#connection?.destroy();
-    this.#connection = undefined;
-  }
-
-  #forget(connection: Connection): void {
-    if (this.#connection !== connection) return;
-    this.#connection = undefined;
-    this.#onEnd();
   }
 }

@@ -22,7 +22,6 @@ describe('new connections to the local PostgreSQL', () => {
   before(async () => {
     member = await Member.make('pg01');
     await create(member.options, never);
-    member.configure('max_connections = 8\nmax_wal_senders = 2');
     await member.start();
     await member.promote();
     probes = new PostgresLoginProbes(member.options.local);
@@ -91,14 +90,15 @@ describe('new connections to the local PostgreSQL', () => {
     const taken: Connection[] = [];
     const reader = new LocalRoleReader(member.options.local, () => undefined);
     try {
-      await fill(false, 8, taken);
+      const senders = Number(await member.ask('SHOW max_wal_senders'));
+      await fill(false, Number(await member.ask('SHOW max_connections')), taken);
       assert.deepEqual(await both(LONG), ['refused', false]);
       const role = await reader.read(never);
       assert.equal(role.kind === 'answered' && role.timeline, 2);
       assert.deepEqual(await reader.standbys(never), { names: '', streaming: [] });
       await reader.flush(LONG, never);
       reader.close();
-      await fill(true, 2, taken);
+      await fill(true, senders, taken);
       assert.deepEqual(await reader.read(never), { kind: 'full' });
     } finally {
       reader.close();

@@ -101,6 +101,7 @@ describe('a native cluster in which nobody can log in to a member', () => {
       }
       await setTimeout(4 * HANG_TIMEOUT);
       assert.deepEqual(await state(), healthy);
+      await eventually(async () => (await cluster.report(members[1]))?.doing === 'this member is a standby');
     } finally {
       await Promise.all(clients.map((client) => client.end()));
     }

@@ -28,7 +28,7 @@ async function started(member: string, lastKnown: LastKnown | undefined): Promis
   const shared = new SharedState({
     member,
     record: { follow: () => Promise.resolve() },
-    coordination: { follow: (tell) => Promise.resolve(tell(coordination)) },
+    coordination: { follow: (tell) => Promise.resolve(coordination).then(tell) },
     memory: {
       read: () => Promise.resolve({ system: '7', timeline: 3, counter: 5 }),
       write: () => Promise.resolve(),

@@ -5,6 +5,7 @@ import {
   PAUSE_WHILE_FULL,
   sqlState,
   TOO_MANY_CONNECTIONS,
+  withConnection,
   type PostgresOptions,
   type Row,
 } from './connection.js';
@@ -87,6 +88,23 @@ export class KeptConnection {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
     this.#onEnd();
+  }
+}
+
+/**
+ * Like `withConnection`, but uses a replication connection if all other slots are taken. Such a connection accepts no
+ * query with parameters.
+ */
+export async function withAnyConnection<T>(
+  options: PostgresOptions,
+  signal: AbortSignal,
+  work: (connection: Connection) => Promise<T>,
+): Promise<T> {
+  try {
+    return await withConnection(options, options.timeout, signal, work);
+  } catch (error) {
+    if (causeOf(error) !== TOO_MANY_CONNECTIONS) throw error;
+    return withConnection({ ...options, isReplication: true }, options.timeout, signal, work);
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Upstream } from '../../domain/server.js';
-import { sqlState, withConnection } from '../client/connection.js';
+import { sqlState } from '../client/connection.js';
+import { withAnyConnection } from '../client/kept-connection.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, sendSignal } from './processes.js';
 import { followSettings, setWhileRunning, writeSettings } from './settings.js';
@@ -11,7 +12,7 @@ export async function follow(options: ServerOptions, from: Upstream, signal: Abo
   const { local, dataDirectory } = options;
   const settings = followSettings(options, from);
   try {
-    await withConnection(local, local.timeout, signal, (connection) => setWhileRunning(connection, settings));
+    await withAnyConnection(local, signal, (connection) => setWhileRunning(connection, settings));
   } catch (error) {
     if (!isStarting(error)) throw error;
     // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So do not wait

@@ -179,6 +179,9 @@ export interface BuiltInManager {
 
   /** Returns the newest version of the entitlement record that any reachable member has seen. */
   readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
+
+  /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
+  readonly couldTakeOver: (member: string) => boolean;
 }
 
 /**

@@ -12,6 +12,10 @@ export interface Situation {
   readonly there: ReadonlySet<string>;
   /** Standbys that could become entitled. The best standby comes first. */
   readonly candidates: readonly string[];
+  /** Whether a standby could take over now. Another standby is entitled only if there are too few such standbys. */
+  readonly couldTakeOver: (name: string) => boolean;
+  /** The entitled standbys that have been unable to take over for so long that a better one should replace them. */
+  readonly replaceable: readonly string[];
   /** How many standbys should be entitled. */
   readonly wanted: number;
   /**
@@ -46,12 +50,19 @@ export interface Plan {
 }
 
 export function planFor(situation: Situation): Plan {
-  const { record, self, names, there, candidates, wanted, strict } = situation;
+  const { record, self, names, there, candidates, couldTakeOver, replaceable, wanted, strict } = situation;
   const entitled = standbysOf(record, self);
-  const kept = entitled.filter((name) => there.has(name)).slice(0, wanted);
-  const removed = entitled.filter((name) => !kept.includes(name));
-  const added = candidates.filter((name) => !entitled.includes(name)).slice(0, wanted - kept.length);
-  const standbys = new Set([...kept, ...added]);
+  const present = entitled.filter((name) => there.has(name));
+  const others = candidates.filter((name) => !entitled.includes(name));
+  const chosen = [
+    ...present.filter((name) => !replaceable.includes(name)),
+    ...others.filter((name) => couldTakeOver(name)),
+    ...present.filter((name) => replaceable.includes(name)),
+    ...others.filter((name) => !couldTakeOver(name)),
+  ].slice(0, wanted);
+  const removed = entitled.filter((name) => !chosen.includes(name));
+  const added = chosen.filter((name) => !entitled.includes(name));
+  const standbys = new Set(chosen);
   if (added.length > 0) return { kind: 'grow', standbys, added, removed };
   if (removed.length > 0) return { kind: 'shrink', standbys, added, removed };
   const differs = names !== namesFor(standbys, strict);

@@ -1,4 +1,5 @@
 import type { Located } from './cluster.js';
+import { PgcmError } from './errors.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
@@ -52,6 +53,36 @@ export type Comparison =
   /** pgcm could not compare the data, for example because the primary did not answer. */
   | { readonly kind: 'unknown'; readonly why: string };
 
+/**
+ * What a PostgreSQL that accepts no connections is doing.
+ * - `replays`: it is replaying WAL.
+ * - `waits`: it has replayed all WAL that it has. It may wait for ever, for example because a transaction with many
+ *   savepoints was open at its last checkpoint, and no primary reports the end of that transaction.
+ * - `none`: it is not in recovery. It may be shutting down.
+ */
+export type Recovery = 'replays' | 'waits' | 'none';
+
+/** The role for which pgcm keeps the settings of PostgreSQL. If `from` is undefined, a standby keeps its upstream. */
+export type Duty =
+  | { readonly role: 'primary'; readonly hearsEtcd: boolean }
+  | { readonly role: 'standby'; readonly from: Upstream | undefined };
+
+export interface Fitness {
+  /** Why this standby could not take over now, or only after a long time. */
+  readonly unfit?: string | undefined;
+  /** True if a restart by pgcm removes the reason in `unfit`. */
+  readonly needsRestart?: boolean;
+  /** Something that an administrator should correct. */
+  readonly advice?: string | undefined;
+}
+
+/** A promotion has ended before WAL that the member must have. So the member may lack acknowledged commits now. */
+export class LostWal extends PgcmError {
+  constructor(message: string) {
+    super('refused', message);
+  }
+}
+
 export interface CopyProgress {
   /** The size of the data that is already copied, in bytes. */
   readonly copied: number;
@@ -61,7 +92,7 @@ export interface CopyProgress {
 
 /**
  * Controls the PostgreSQL server of this member. Most methods change the data directory, or start and stop processes.
- * So only one method may run at a time. The exceptions are `look` and `compare`, which may always be called.
+ * So only one method may run at a time. The exceptions are the methods that only read, such as `look` and `compare`.
  *
  * A method may be interrupted at any point, even by a kill of pgcm or by a power loss. Afterwards, `look` reports the
  * state of the data, and the next method call can continue from that state.
@@ -92,6 +123,21 @@ export interface Server {
   /** Compares the data of this running standby with the data of a running primary. */
   compare(primary: Upstream, signal: AbortSignal): Promise<Comparison>;
 
+  /** Call this regularly while PostgreSQL accepts no connections: the result compares two calls. */
+  recovery(): Promise<Recovery>;
+
+  /** Whether the files of this member reach this WAL position. Needs no connection to PostgreSQL. */
+  hasWal(position: bigint, signal: AbortSignal): Promise<boolean>;
+
+  /** What the log of this stopped PostgreSQL says about its end. Undefined after a shutdown, or if it says nothing. */
+  whyDied(signal: AbortSignal): Promise<string | undefined>;
+
+  /** Puts back the settings that pgcm needs, if somebody has removed or changed them. */
+  keepSettings(duty: Duty, signal: AbortSignal): Promise<void>;
+
+  /** Finds out whether this running PostgreSQL could take over as the primary. Changes nothing. */
+  fitness(signal: AbortSignal): Promise<Fitness>;
+
   /**
    * Runs pg_rewind to undo all local changes that the server `from` never received. The PostgreSQL of this member must
    * be stopped.
@@ -119,8 +165,9 @@ export interface Server {
   /**
    * Promotes this running standby. The new primary uses exactly the given timeline ID. Commits block until pgcm removes
    * the barrier from synchronous_standby_names (see `ServerState`). Returns when the new primary has flushed WAL and
-   * accepts a new connection.
+   * accepts a new connection. The standby itself need not accept connections.
    * @returns how far the new primary has flushed WAL
+   * @throws LostWal if the new timeline begins before the end of the WAL that the standby had received
    */
   promote(timeline: number, signal: AbortSignal): Promise<bigint>;
 

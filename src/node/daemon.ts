@@ -131,6 +131,7 @@ function publishingParts(
     ...outside.entitlement,
     ...{ role: monitor, localName, log },
     addressOf: (member) => cluster.known(member),
+    couldTakeOver: manager.builtIn?.couldTakeOver,
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(
       'managing the standbys',

@@ -7,6 +7,7 @@ import { compare } from '../../src/postgres/server/compare.js';
 import { copy } from '../../src/postgres/server/copy.js';
 import { findProcesses } from '../../src/postgres/server/processes.js';
 import { rewind } from '../../src/postgres/server/rewind.js';
+import { writeSettings } from '../../src/postgres/server/settings.js';
 import { unfinishedWork } from '../../src/postgres/server/state-files.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
@@ -33,6 +34,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
     it(`the rewound server streams from the new primary, and keeps its own configuration (shutdown signal: ${signal})`, async () => {
       old.configure('work_mem = 5MB');
+      await writeSettings(old.options.dataDirectory, { temp_buffers: '9MB' });
       // Imitate a real failover: before the rewind, start the old primary as a standby of the new primary.
       await startAsStandbyOf(next, old);
       assert.equal((await compare(old.options, next.upstream, never)).kind, 'differs');
@@ -44,6 +46,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
       await old.catchesUpWith(next);
       assert.equal(await old.ask('SELECT count(*)::int FROM t WHERE n = -1'), 0);
       assert.equal(await old.ask('SHOW work_mem'), '5MB');
+      assert.equal(await old.ask('SHOW temp_buffers'), '9MB');
       assert.deepEqual(await compare(old.options, next.upstream, never), { kind: 'fits' });
     });
   }

@@ -176,7 +176,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     await assert.rejects(member.ask('SELECT true'), /starting up/);
     continueStartup();
     await eventually(() => member.ask('SELECT true').then(Boolean, () => false));
-    await server.keepSlots([], undefined, never);
+    await server.keepSettings({ role: 'standby', from: undefined }, never);
     await eventually(async () => (await member.ask('SHOW wal_sender_timeout')) === '5s');
   });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decisions, type DecisionName } from '../../src/cluster/native/decide.js';
+import { decide, decisions, type DecisionName, type View } from '../../src/cluster/native/decide.js';
 import type { ArenaName } from './arenas.js';
 import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';
@@ -37,9 +37,10 @@ const absences: Record<DecisionName, Absence> = {
   unconfirmed: { arena: 'native-strict', leads: 'stuck' },
   'no-data': streams,
   'no-source': streams,
-  starting: 'in the model, PostgreSQL starts in one step',
+  starting: sameAction,
   differs: { arena: 'native-strict', leads: 'stuck' },
   elsewhere: 'in the model, a standby finds the primary by itself',
+  outdated: outside,
   claimed: noTime,
   requested: outside,
   lost: { arena: 'native-strict', leads: 'stuck' },
@@ -58,5 +59,25 @@ describe('if one row of the decision table is missing, the model finds a problem
       if (absence.leads === 'stuck') assert.equal(finding.kind, 'stuck');
       else assert.match(finding.kind === 'broken' ? finding.why : finding.kind, absence.leads);
     });
+  }
+});
+
+// The model has no state for a PostgreSQL that accepts no connections. This test extends its results to that state.
+test('a member that is starting takes the same action as a standby, in every view', () => {
+  const choices = {
+    ...{ maintenance: [false, true], record: ['good', 'unreadable', 'missing', 'untrusted'] },
+    ...{ primary: ['works', 'lost', 'unknown'], stream: ['fits', 'elsewhere', 'differs'] },
+    ...{ isPromotable: [false, true], isClaimed: [false, true], isRequested: [false, true] },
+  };
+  const views = Object.entries(choices).reduce<object[]>(
+    (all, [name, values]) => all.flatMap((view) => values.map((value) => ({ ...view, [name]: value }))),
+    [{ isConfirmed: false, isCutOff: false, needsRestart: false }],
+  ) as View[];
+  for (const view of views) {
+    const [starting, standby] = [
+      decide({ ...view, local: 'starting' }),
+      decide({ ...view, local: 'standby' }),
+    ];
+    assert.equal(starting.action, standby.action, JSON.stringify(view));
   }
 });

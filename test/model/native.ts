@@ -51,6 +51,7 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
     case 'start':
       return start(world, state, id);
     case 'stop':
+    case 'restart':
       return [stop(state, id, 'to start it again as a standby')];
     case 'repair':
       return asksInVain(world, state, id) ? [] : withdraw(world, state, id);
@@ -133,6 +134,7 @@ export function trueView(state: State, id: MemberId): View {
     primary: works ? 'works' : 'lost',
     stream: works && hasDivergedFrom(state, id, record.primary) ? 'differs' : 'fits',
     isPromotable: has(record.entitled, id),
+    needsRestart: false,
     isClaimed: record.claimant !== nobody,
     isRequested: false,
   };

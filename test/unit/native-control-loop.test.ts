@@ -18,6 +18,7 @@ import { eventually } from '../support/eventually.js';
 const standby: View = {
   ...{ maintenance: false, record: 'good', local: 'standby', isConfirmed: false, isCutOff: false },
   ...{ primary: 'works', stream: 'fits', isPromotable: true, isClaimed: false, isRequested: false },
+  needsRestart: false,
 };
 
 describe('the loop that runs PostgreSQL', () => {
@@ -80,6 +81,7 @@ describe('the loop that runs PostgreSQL', () => {
     loop = new ControlLoop({
       ...{ member: 'pg02', shared, store, log, server: fakeServer() },
       observer: observer as unknown as Observer,
+      settings: { keep: () => undefined, end: () => Promise.resolve() },
       promotion: {
         ...{ member: 'pg02', store, server: fakeServer(), replication: new FakePrimary(), strict: false },
         ...{ seen: () => Promise.resolve([]), latest: () => undefined },
@@ -113,6 +115,11 @@ describe('the loop that runs PostgreSQL', () => {
       create: () => Promise.reject(new Error('not used')),
       prepare: () => Promise.reject(new Error('not used')),
       compare: () => Promise.reject(new Error('not used')),
+      recovery: () => Promise.reject(new Error('not used')),
+      hasWal: () => Promise.reject(new Error('not used')),
+      keepSettings: () => Promise.reject(new Error('not used')),
+      fitness: () => Promise.reject(new Error('not used')),
+      whyDied: () => Promise.resolve(undefined),
       keepSlots: () => Promise.resolve(),
       keepReady: () => undefined,
       start: (from) => does(`start from ${from?.name}`),

@@ -8,7 +8,7 @@ import { SharedState } from '../../src/cluster/native/shared.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Coordination, ListedMember, MemberReport } from '../../src/domain/coordination.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
-import type { Comparison, ServerState } from '../../src/domain/server.js';
+import type { Comparison, Fitness, Recovery, ServerState } from '../../src/domain/server.js';
 import type { HostState } from '../../src/cluster/native/host-watch.js';
 import type { LocalRole } from '../../src/domain/local-role.js';
 import { monotonic } from '../../src/util/clock.js';
@@ -45,6 +45,9 @@ class Host {
   isAnswered = false;
   hang = 10_000;
   comparison: Comparison = { kind: 'fits' };
+  recovery: Recovery = 'replays';
+  wal = 0x100n;
+  fitness: Fitness = {};
   etcdHeard = true;
   allStream = false;
   /** A TCP listener that stands in for the other member's PostgreSQL. */
@@ -78,7 +81,10 @@ class Host {
       server: {
         look: () => Promise.resolve(this.state),
         compare: () => Promise.resolve(this.comparison),
+        recovery: () => Promise.resolve(this.recovery),
+        hasWal: (position) => Promise.resolve(position <= this.wal),
       },
+      fitness: () => this.fitness,
       local: { read: () => Promise.resolve(this.role) },
       host: {
         watch: () => undefined,
@@ -150,6 +156,46 @@ const listed = (name: string, port: number): ListedMember => ({
  * to etcd.
  */
 describe('how a member judges the cluster state and chooses its next action', () => {
+  describe('on a standby that accepts no connections yet', () => {
+    let host: Host;
+    beforeEach(async () => {
+      host = await new Host('pg02').begin();
+      host.role = { kind: 'starting' };
+    });
+
+    it('it is promoted once it has replayed its WAL, if that WAL is complete and pgcm has started it', async () => {
+      host.reports({ state: 'stopped', primaryOf: 0 });
+      assert.equal(await host.decides(), 'starting');
+      host.recovery = 'waits';
+      assert.equal(await host.decides(), 'lost');
+      host.wal = 0xffn;
+      assert.equal(await host.decides(), 'starting');
+      [host.wal, host.state] = [0x100n, { kind: 'running', isGuarded: false }];
+      assert.equal(await host.decides(), 'starting');
+    });
+
+    it('it follows a new primary, and is repaired if its replay ends beyond the fork', async () => {
+      host.reports({});
+      assert.equal(await host.decides(), 'elsewhere');
+      host.observer.stream.follows = host.shared.upstream('pg01');
+      [host.recovery, host.comparison] = ['waits', { kind: 'differs', why: 'other WAL' }];
+      await eventually(async () => (await host.decides()) === 'differs');
+    });
+
+    it('a server that is shutting down is left alone', async () => {
+      host.reports({});
+      host.recovery = 'none';
+      assert.equal(await host.decides(), 'starting');
+    });
+  });
+
+  it('a standby that needs a restart gets it before a promotion', async () => {
+    const host = await new Host('pg02').begin();
+    [host.role, host.fitness] = [standby, { unfit: 'a recovery target', needsRestart: true }];
+    host.reports({ state: 'stopped', primaryOf: 0 });
+    assert.equal(await host.decides(), 'outdated');
+  });
+
   describe('on the primary', () => {
     let host: Host;
     beforeEach(async () => {

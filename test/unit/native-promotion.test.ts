@@ -4,6 +4,7 @@ import { leaveRecord } from '../../src/cluster/native/leave-record.js';
 import { becomePrimary, type PromotionOptions } from '../../src/cluster/native/promotion.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
+import { LostWal } from '../../src/domain/server.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakePrimary } from '../fakes/replication.js';
 
@@ -68,6 +69,23 @@ describe('the promotion of a member', () => {
     const { primary, timeline, claim, entitled, highest } = store.record;
     assert.deepEqual([primary, timeline, claim, highest], ['pg02', 5, undefined, 5]);
     assert.deepEqual([...entitled], [['pg02', 0x200n]]);
+  });
+
+  it('a promotion that has lost WAL is not confirmed, and the member can never try again', async () => {
+    onPromote = () => {
+      throw new LostWal('the replay ended early');
+    };
+    await assert.rejects(promote(), /the replay ended early/);
+    const { primary, claim, entitled } = store.record;
+    assert.deepEqual([primary, claim, [...entitled.keys()]], ['pg01', undefined, ['pg01']]);
+    assert.ok(did.includes('stop immediate'));
+    await assert.rejects(promote(), /no longer says that pg02 has every commit/);
+  });
+
+  it('a new primary that is behind its position in the record is not confirmed', async () => {
+    store.put({ ...record, entitled: new Map([['pg02', 0x201n]]) });
+    await assert.rejects(promote(), /its WAL ends at 0\/200/);
+    assert.equal(store.record.primary, 'pg01');
   });
 
   it('with sync-mode=strict, commits still wait for a standby after the promotion', async () => {

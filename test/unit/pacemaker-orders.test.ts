@@ -116,6 +116,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     const view: View = {
       ...{ maintenance: false, record: 'good', local: 'unfinished', isConfirmed: false, isCutOff: false },
       ...{ primary: 'works', stream: 'fits', isPromotable: false, isClaimed: false, isRequested: false },
+      needsRestart: false,
     };
     assert.equal(orders.decide(view).action, 'wait', 'Pacemaker has not started PostgreSQL yet');
     const started = ask('start');

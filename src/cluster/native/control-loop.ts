@@ -12,10 +12,12 @@ import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
 import { WakeUp } from '../../util/wake-up.js';
 import { decide, type Action, type View } from './decide.js';
+import { Deaths } from './deaths.js';
 import type { Director } from './director.js';
 import { leaveRecord } from './leave-record.js';
 import type { LocalView, Observer } from './observer.js';
 import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
+import type { SettingsKeeper } from './settings-keeper.js';
 import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
 import { SlotKeeper } from './slot-keeper.js';
 
@@ -24,11 +26,12 @@ export interface ControlLoopOptions {
   readonly shared: SharedState;
   readonly observer: Observer;
   readonly server: Server;
+  readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly promotion: PromotionOptions;
   readonly director?: Director | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
-  readonly onReport: (local: LocalView, doing: string) => void;
+  readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
   /**
    * Tells systemd's watchdog that the loop is alive. Called in each iteration, and every second during a copy or
    * rewind.
@@ -61,6 +64,7 @@ export class ControlLoop implements Service {
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
   readonly #slots: SlotKeeper;
+  readonly #deaths: Deaths;
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
@@ -79,6 +83,7 @@ export class ControlLoop implements Service {
   constructor(options: ControlLoopOptions) {
     this.#options = options;
     this.#slots = new SlotKeeper(options);
+    this.#deaths = new Deaths(options);
   }
 
   /** Starts the next iteration immediately. */
@@ -90,7 +95,7 @@ export class ControlLoop implements Service {
     try {
       await this.#run(signal);
     } finally {
-      await this.#slots.end();
+      await Promise.all([this.#slots.end(), this.#options.settings.end()]);
     }
   }
 
@@ -118,7 +123,8 @@ export class ControlLoop implements Service {
   }
 
   #report(local: LocalView, doing: string): void {
-    this.#options.onReport(local, doing);
+    const failedStart = local.state === 'stopped' ? this.#problem : undefined;
+    this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
     this.#options.director?.onReport(local, doing, this.#problem);
   }
 
@@ -129,10 +135,13 @@ export class ControlLoop implements Service {
   }
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
-    const { observer, director, log, shared } = this.#options;
+    const { observer, director, log, shared, settings } = this.#options;
     const { view, local } = await observer.look(signal);
+    await this.#deaths.note(local.state, signal);
     const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
-    const why = local.advice === undefined ? reason : `${reason}. ${local.advice}`;
+    const advice = local.advice ?? this.#deaths.recent;
+    const cause = action === 'restart' ? `${reason}: ${local.unfit}` : reason;
+    const why = advice === undefined ? cause : `${cause}. ${advice}`;
     this.#local = local;
     this.#isHealthy =
       view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
@@ -143,9 +152,10 @@ export class ControlLoop implements Service {
       const level = local.advice === undefined ? 'info' : 'warn';
       log[level](events.nativeDecision, { state: local.state, action }, text);
     }
+    if (action === 'wait') settings.keep(view);
     if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
     await shared.remembered;
-    await this.#slots.end();
+    await Promise.all([this.#slots.end(), settings.end()]);
     await this.#carryOut(action, view, local, signal);
     return action;
   }
@@ -191,6 +201,10 @@ export class ControlLoop implements Service {
       case 'stop':
         await server.stop('immediate', signal);
         return;
+      case 'restart':
+        // The next iteration starts PostgreSQL.
+        await server.stop('fast', signal);
+        return;
       case 'follow': {
         const from = upstreamOf(shared, primary);
         await server.follow(from, signal);
@@ -221,7 +235,7 @@ export class ControlLoop implements Service {
     const { promotion, onReport } = this.#options;
     const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
     try {
-      return await becomePrimary(promotion, request, signal);
+      return await becomePrimary(promotion, request, signal, local.state === 'starting');
     } finally {
       clearTimeout(report);
     }

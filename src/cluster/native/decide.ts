@@ -56,8 +56,11 @@ export interface View {
    * - The standby has reached the WAL position that was stored in the record when the standby was added.
    * - pgcm itself started this PostgreSQL. This matters because pgcm sets synchronous_standby_names to a value that no
    *   standby matches. After a promotion, this setting blocks commits until the record confirms the new primary.
+   * - The standby accepts connections, or has replayed all WAL that it has.
    */
   readonly isPromotable: boolean;
+  /** This standby runs with settings that prevent its promotion, and pgcm would start it with better ones. */
+  readonly needsRestart: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
   readonly isClaimed: boolean;
   /** A switchover to this member was requested, and the request is still valid. */
@@ -68,13 +71,14 @@ export interface View {
  * - `wait`: change nothing.
  * - `start`: start PostgreSQL as a standby.
  * - `stop`: stop PostgreSQL immediately. A later `start` action brings PostgreSQL back as a standby.
+ * - `restart`: shut PostgreSQL down cleanly, and start it as a standby.
  * - `copy`: copy the data of the primary.
  * - `repair`: remove this member from the record, stop PostgreSQL, and run pg_rewind. If pg_rewind fails, copy the data
  *   of the primary.
  * - `follow`: stream from the primary that the record names.
  * - `promote`: claim the next timeline in the record, promote PostgreSQL, and confirm the promotion in the record.
  */
-export type Action = 'wait' | 'start' | 'stop' | 'copy' | 'repair' | 'follow' | 'promote';
+export type Action = 'wait' | 'start' | 'stop' | 'restart' | 'copy' | 'repair' | 'follow' | 'promote';
 
 export interface Decision {
   /** The name of this row of the table `decisions`. */
@@ -172,12 +176,6 @@ export const decisions = [
     why: 'this member has no usable data, and there is no primary to copy from',
   },
   {
-    name: 'starting',
-    when: { local: 'starting' },
-    action: 'wait',
-    why: 'PostgreSQL is replaying WAL and does not accept connections yet',
-  },
-  {
     name: 'differs',
     when: { primary: 'works', stream: 'differs' },
     action: 'repair',
@@ -188,6 +186,12 @@ export const decisions = [
     when: { primary: 'works', stream: 'elsewhere' },
     action: 'follow',
     why: 'another member is the primary now',
+  },
+  {
+    name: 'outdated',
+    when: { local: 'standby', needsRestart: true },
+    action: 'restart',
+    why: 'this standby cannot be promoted until pgcm has restarted it',
   },
   { name: 'claimed', when: { isClaimed: true }, action: 'wait', why: 'a member is being promoted' },
   {
@@ -201,6 +205,12 @@ export const decisions = [
     when: { isPromotable: true, primary: 'lost' },
     action: 'promote',
     why: 'the primary is lost',
+  },
+  {
+    name: 'starting',
+    when: { local: 'starting' },
+    action: 'wait',
+    why: 'PostgreSQL is replaying WAL and does not accept connections yet',
   },
   {
     name: 'incomplete',

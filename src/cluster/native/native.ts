@@ -32,6 +32,7 @@ import { Peers, type PeersOptions } from './peers.js';
 import { Reporter } from './reporter.js';
 import { SecondOpinion } from './second-opinion.js';
 import type { PromotionOptions } from './promotion.js';
+import { SettingsKeeper } from './settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './shared.js';
 import { viewOf } from './topology.js';
 
@@ -140,11 +141,13 @@ export class Native implements ClusterManager {
       primary: () => shared.trusted?.primary,
       isQuiet: () => host.isQuiet,
     });
+    const settings = new SettingsKeeper({ shared, server, log, onChange });
     const observer = (this.#observer = new Observer({
       ...{ member, shared, server, local, host, opinion, logins },
       ...{ isolation: options.isolation, hang: options.hang, dataDirectory: options.dataDirectory },
       lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
       onCompared: onChange,
+      fitness: () => settings.fitness,
     }));
     const peers = new Peers({
       member,
@@ -163,9 +166,9 @@ export class Native implements ClusterManager {
       onWritten: (reading) => shared.see(reading),
     };
     const loop: ControlLoop = new ControlLoop({
-      ...{ member, shared, observer, server, store: record, promotion, log },
+      ...{ member, shared, observer, server, settings, store: record, promotion, log },
       director,
-      onReport: (found, doing) => reporter.report(found, doing),
+      onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
     });
     const disk = new DiskCheck({
@@ -205,6 +208,8 @@ export class Native implements ClusterManager {
       service: { name: 'the native cluster manager', run: (signal) => this.#run(services, signal) },
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal),
+      couldTakeOver: (name) =>
+        shared.report(name)?.state === 'standby' && shared.report(name)?.unfit === undefined,
     };
   }
 

@@ -1,5 +1,5 @@
 import type { Entitlement } from '../../domain/entitlement.js';
-import type { Server, ServerState } from '../../domain/server.js';
+import type { Fitness, Recovery, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { LocalRole, LocalRoles } from '../../domain/local-role.js';
 import { listens } from '../../util/listens.js';
@@ -16,7 +16,9 @@ import { placeOf } from './succession.js';
 export interface ObserverOptions {
   readonly member: string;
   readonly shared: SharedState;
-  readonly server: Pick<Server, 'look' | 'compare'>;
+  readonly server: Pick<Server, 'look' | 'compare' | 'recovery' | 'hasWal'>;
+  /** The result of the last check of PostgreSQL's settings. */
+  readonly fitness: () => Fitness;
   readonly local: Pick<LocalRoles, 'read'>;
   readonly host: Pick<HostWatch, 'watch' | 'state'>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
@@ -51,7 +53,11 @@ export interface LocalView {
    */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
-  readonly advice?: string;
+  readonly advice?: string | undefined;
+  /** Set if PostgreSQL itself says that it is starting. */
+  readonly recovery?: Recovery;
+  /** Why this member could not take over now. */
+  readonly unfit?: string | undefined;
 }
 
 /** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
@@ -118,6 +124,7 @@ export class Observer {
     this.isSure =
       shared.hearsEtcd ||
       (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
+    const fitness = local.state === 'standby' || local.state === 'primary' ? this.#options.fitness() : {};
     const view: View = {
       maintenance: shared.maintenance,
       record: this.#recordState(),
@@ -127,12 +134,31 @@ export class Observer {
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
       stream: this.stream.look(local, record, primary, signal),
-      isPromotable: found.isGuarded && isPromotable(record, member, role),
+      isPromotable: found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
+      needsRestart: fitness.needsRestart === true,
       isClaimed,
       isRequested: shared.requested !== undefined,
     };
-    const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead);
-    return { view, local: advice === undefined ? local : { ...local, advice } };
+    const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
+    const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
+    return { view, local: { ...local, advice, unfit } };
+  }
+
+  /**
+   * Whether this member may be promoted. The entitlement record lists each promotable member with a WAL position. The
+   * member must be listed, and must have reached its listed position. A member whose disk was restored from a backup
+   * can be behind that position, and lack acknowledged commits.
+   */
+  async #isPromotable(
+    record: Entitlement | undefined,
+    { recovery }: LocalView,
+    role: LocalRole | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const position = record?.entitled.get(this.#options.member);
+    if (position === undefined) return false;
+    if (recovery === 'waits') return this.#options.server.hasWal(position, signal);
+    return role?.kind === 'answered' && role.inRecovery && role.position >= position;
   }
 
   #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {
@@ -178,6 +204,10 @@ export class Observer {
       return { ...nothing, local: this.#withoutPostmaster(state) };
     }
     const role = await local.read(signal);
+    if (role.kind === 'starting') {
+      const starting = { ...this.#withoutAnswer(role), recovery: await server.recovery() };
+      return { ...nothing, local: starting, isGuarded: state.isGuarded };
+    }
     if (role.kind !== 'answered') return { ...nothing, local: this.#withoutAnswer(role) };
     this.unansweredSince = undefined;
     const advice = this.#whyForeign(role.system);
@@ -299,7 +329,11 @@ export class Observer {
     return placeOf(
       member,
       standbys.map((name) => ({
-        ...{ name, failedClaims: shared.failedClaims(name) },
+        ...{
+          name,
+          failedClaims: shared.failedClaims(name),
+          isUnfit: shared.report(name)?.unfit !== undefined,
+        },
         position: shared.report(name)?.position ?? 0n,
       })),
     );
@@ -310,14 +344,4 @@ const nothing = { role: undefined, isGuarded: false, clockAhead: 0 };
 
 function only(state: View['local']): LocalView {
   return { state, timeline: 0, streams: false, position: 0n, isKnown: true };
-}
-
-/**
- * Whether the member may be promoted. The entitlement record lists each promotable member with a WAL position. The
- * member must be listed, and must have reached its listed position. A member whose disk was restored from a backup can
- * be behind that position, and lack acknowledged commits.
- */
-function isPromotable(record: Entitlement | undefined, member: string, role: LocalRole | undefined): boolean {
-  const position = record?.entitled.get(member);
-  return position !== undefined && role?.kind === 'answered' && role.inRecovery && role.position >= position;
 }

@@ -11,9 +11,11 @@ import {
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication.js';
 import type { Revision } from '../../domain/route.js';
-import type { Server } from '../../domain/server.js';
+import { LostWal, type Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { formatPosition } from '../../domain/wal-position.js';
 import { monotonic } from '../../util/clock.js';
+import { abortError, sleep } from '../../util/deadline.js';
 
 export interface PromotionOptions {
   readonly member: string;
@@ -61,16 +63,19 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  *
  * @param request the switchover request. Pass `planned` instead if an external cluster manager has stopped the old
  * primary. Pass undefined if the primary was lost.
+ * @param isStarting true if PostgreSQL accepts no connections yet. The replication manager then takes step 4.
  * @returns the new timeline, and how long the first three steps took
  */
 export async function becomePrimary(
   options: PromotionOptions,
   request: MoveRequest | 'planned' | undefined,
   signal: AbortSignal,
+  isStarting = false,
 ): Promise<Promoted> {
   const { replication, server, member, strict } = options;
   const began = monotonic();
-  const [session, claimed] = await both(lockedSession(replication, signal), claim(options, request, signal));
+  const locking = isStarting ? Promise.resolve(undefined) : lockedSession(replication, signal);
+  const [session, claimed] = await both(locking, claim(options, request, signal));
   const claimedAt = monotonic();
   try {
     const { timeline } = claimed;
@@ -78,10 +83,12 @@ export async function becomePrimary(
     try {
       const position = await server.promote(timeline, signal);
       promotedAt = monotonic();
+      requirePosition(member, claimed.record, position);
       options.onPromoted();
       await confirm(options, claimed, position, signal);
     } catch (error) {
       await server.stop('immediate', new AbortController().signal);
+      if (error instanceof LostWal) await resign(options, signal);
       throw new PgcmError(
         'conflict',
         `${member} was not promoted to timeline ${timeline}, and becomes a standby again: ${describeError(error)}`,
@@ -91,7 +98,7 @@ export async function becomePrimary(
     const confirmedAt = monotonic();
     // Remove the barrier (step 4). This needs the advisory lock that `session` took. If the session has ended, the lock
     // is gone. In that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
-    if (!strict && !session.ended) await session.setNames('', signal).catch(() => undefined);
+    if (!strict && session?.ended === false) await session.setNames('', signal).catch(() => undefined);
     return {
       timeline,
       claim_ms: Math.round(claimedAt - began),
@@ -99,7 +106,40 @@ export async function becomePrimary(
       confirm_ms: Math.round(confirmedAt - promotedAt),
     };
   } finally {
-    session.close();
+    session?.close();
+  }
+}
+
+/** @throws LostWal if the new primary has not reached the position at which it was entitled */
+function requirePosition(member: string, { entitled }: Entitlement, position: bigint): void {
+  const needed = entitled.get(member) ?? 0n;
+  if (position >= needed) return;
+  throw new LostWal(
+    `its WAL ends at ${formatPosition(position)}, but it once had WAL up to ${formatPosition(needed)}`,
+  );
+}
+
+const RESIGN_RETRY: Milliseconds = 200;
+
+/**
+ * Removes this member from the record after it has lost WAL. Otherwise its next promotion would succeed, without the
+ * lost commits. PostgreSQL stays stopped until etcd has taken the change.
+ */
+async function resign({ member, store, onWritten }: PromotionOptions, signal: AbortSignal): Promise<void> {
+  for (;;) {
+    const reading = await attempt(() => store.read(signal));
+    if (reading !== undefined) {
+      const { record, revision } = requireRecord(reading);
+      const entitled = new Map([...record.entitled].filter(([name]) => name !== member));
+      const claim = record.claim?.member === member ? undefined : record.claim;
+      const next = { ...record, counter: record.counter + 1, entitled, claim };
+      const outcome = await attempt(() => store.write(next, revision, signal));
+      if (outcome?.kind === 'made') {
+        onWritten({ kind: 'record', record: next, revision: outcome.revision });
+        return;
+      }
+    }
+    if ((await sleep(RESIGN_RETRY, signal)) === 'aborted') throw abortError(signal, 'leaving the record');
   }
 }
 
@@ -123,13 +163,13 @@ async function lockedSession(
 
 /** Like Promise.all, but closes the session if `other` rejects. */
 async function both<T>(
-  session: Promise<ReplicationSession>,
+  session: Promise<ReplicationSession | undefined>,
   other: Promise<T>,
-): Promise<[ReplicationSession, T]> {
+): Promise<[ReplicationSession | undefined, T]> {
   try {
     return await Promise.all([session, other]);
   } catch (error) {
-    void session.then((opened) => opened.close()).catch(() => undefined);
+    void session.then((opened) => opened?.close()).catch(() => undefined);
     throw error;
   }
 }

@@ -14,7 +14,7 @@ export interface ReporterOptions {
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
 
-/** The maximum length of the field `doing` in a report, in characters. */
+/** The maximum length of each text in a report, in characters. */
 const MAX_DOING_LENGTH = 1_000;
 
 /** Writes the status report of this member to etcd. */
@@ -31,7 +31,11 @@ export class Reporter {
   }
 
   /** Reports what the control loop has found, and what it is doing. */
-  report({ state, timeline, streams, position, isKnown }: LocalView, doing: string): void {
+  report(
+    { state, timeline, streams, position, isKnown, unfit }: LocalView,
+    doing: string,
+    problem?: string,
+  ): void {
     const { member: name, shared, diskHangs } = this.#options;
     const hangs = diskHangs() && state === 'primary';
     this.#notePosition(position);
@@ -41,6 +45,7 @@ export class Reporter {
       primaryOf: hangs ? 0 : timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       ...{ asks: 0, answers: 0 },
+      ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
     };
     this.publish();
   }

@@ -27,7 +27,10 @@ const COMPARE_EVERY: Milliseconds = 3_000;
  */
 export class StreamCheck {
   readonly #options: StreamCheckOptions;
-  /** The primary that this standby is configured to follow. Undefined if pgcm does not know it yet. */
+  /**
+   * The primary that this standby is configured to follow. Undefined if pgcm does not know it yet.
+   * This only makes a standby follow a new primary at once. SettingsKeeper checks what PostgreSQL really uses.
+   */
   follows: Upstream | undefined;
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
@@ -67,16 +70,17 @@ export class StreamCheck {
   }
 
   look(
-    { state, streams }: LocalView,
+    { state, streams, recovery = 'none' }: LocalView,
     record: Entitlement | undefined,
     primary: View['primary'],
     signal: AbortSignal,
   ): View['stream'] {
-    if (state !== 'standby' || record === undefined || primary !== 'works') return 'fits';
+    if ((state !== 'standby' && recovery === 'none') || record === undefined || primary !== 'works')
+      return 'fits';
     const upstream = this.#options.shared.upstream(record.primary);
     if (upstream === undefined) return 'fits';
     if (!isSame(this.follows, upstream)) return 'elsewhere';
-    if (streams) {
+    if (streams || recovery === 'replays') {
       this.#silentSince = undefined;
       this.#comparison = undefined;
       return 'fits';

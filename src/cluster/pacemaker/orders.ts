@@ -96,7 +96,8 @@ export class Orders implements Director {
     });
     this.#isPromotable = view.isPromotable;
     const mustStart = isDown(view.local);
-    if (view.local === 'standby' || view.local === 'primary') this.#mayStart = decision.action === 'repair';
+    if (decision.action === 'repair' || decision.action === 'restart') this.#mayStart = true;
+    else if (view.local === 'standby' || view.local === 'primary') this.#mayStart = false;
     this.#isBlocked = mustStart && this.#mayStart && decision.action === 'wait';
     if (!mustStart || this.#mayStart) return decision;
     return { ...decision, action: 'wait', why: 'PostgreSQL is down, and Pacemaker decides when it starts' };
@@ -258,14 +259,14 @@ export class Orders implements Director {
   }
 
   /**
-   * Waits until PostgreSQL accepts connections, but not longer than STARTS_WITHIN.
+   * Waits until PostgreSQL accepts connections or has replayed all its WAL, but not longer than STARTS_WITHIN.
    * The wait also ends as soon as `isEnough` returns true.
    */
   async #untilUp(isEnough: () => boolean, signal: AbortSignal): Promise<void> {
     const end = monotonic() + STARTS_WITHIN;
     for (;;) {
-      const { state, problem } = await this.#awaitReport(signal);
-      if (state === 'standby' || state === 'primary') return;
+      const { state, recovery, problem } = await this.#awaitReport(signal);
+      if (state === 'standby' || state === 'primary' || recovery === 'waits') return;
       if (problem !== undefined) throw new PgcmError('refused', problem);
       if (isEnough() || monotonic() > end) return;
       await this.#lastReport.changed(end - monotonic(), signal);
@@ -307,7 +308,13 @@ export class Orders implements Director {
         // dead, there is no report, and the move counts as unplanned.
         const old = shared.report(shared.trusted?.primary ?? '');
         const isPlanned = old !== undefined && old.state !== 'primary';
-        const promoted = await becomePrimary(promotion, isPlanned ? 'planned' : undefined, signal);
+        const isStarting = this.#lastReport.value?.state === 'starting';
+        const promoted = await becomePrimary(
+          promotion,
+          isPlanned ? 'planned' : undefined,
+          signal,
+          isStarting,
+        );
         log.info(
           events.nativePromoted,
           { ...promoted },

@@ -57,6 +57,9 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: Situati
       // Send nothing while a switchover restarts the old primary as a standby. Any changed node attribute makes
       // Pacemaker's scheduler run, and that run could keep the paused clients waiting longer.
       if (comesBack && hasSuccessor) return undefined;
+      // This member can be promoted although it accepts no connections. Every standby that does comes first.
+      if (isEntitled && local.recovery === 'waits')
+        return { score: 70, state: 'starting up', dataStatus: 'DISCONNECT' };
       // In all other cases, send -INFINITY. If the primary has died, this makes Pacemaker promote another member.
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';
       return { score: '-INFINITY', state, dataStatus: 'DISCONNECT' };

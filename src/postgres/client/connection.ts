@@ -22,6 +22,11 @@ export interface PostgresOptions {
 
 export type Row = Readonly<Record<string, unknown>>;
 
+/** Runs statements without parameters, as a replication connection can too. */
+export interface Session {
+  query(sql: string): Promise<readonly Row[]>;
+}
+
 /**
  * Returns an SQL expression for the value of a duration setting, in milliseconds. The expression avoids pg_settings,
  * which is slow: that view computes a row for every setting, even if the query needs only one.
@@ -190,6 +195,11 @@ export async function withConnection<T>(
 export function sqlState(error: unknown): string | undefined {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
+}
+
+/** Whether a login has failed because PostgreSQL is starting up, recovering or shutting down. */
+export function isStarting(error: unknown): boolean {
+  return sqlState(error instanceof Error ? error.cause : undefined) === '57P03';
 }
 
 export const INSUFFICIENT_PRIVILEGE = '42501';

@@ -7,8 +7,10 @@ import type { Comparison, Upstream } from '../../domain/server.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import { textOf, withConnection } from '../client/connection.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
+import { LocalWal } from './local-wal.js';
 import type { ServerOptions } from './options.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from './primary-wal.js';
+import { configuredValue } from './start-settings.js';
 import { readLocalHistory, walFileName } from './timeline-history.js';
 
 /** The timeline and WAL position up to which this member has applied WAL to its data files. */
@@ -20,6 +22,8 @@ export interface DataEnd {
   readonly segmentSize: number;
   /** Whether pg_wal or an archive might hold more WAL that this member has not replayed yet. */
   readonly mayHaveMore: boolean;
+  /** True if this member does not have the WAL before `position` yet, as after a copy or a rewind. */
+  readonly isIncomplete?: boolean;
 }
 
 /**
@@ -34,12 +38,14 @@ const COMPARED_BYTES = 8192n;
  *
  * It would not be enough to check that the walreceiver status is "streaming". A diverged standby keeps reconnecting,
  * and shows this status for a few milliseconds each time.
+ * @param waits true if the standby accepts no connections, and has replayed all WAL that it could get
  * @throws PgcmError with the code `aborted`, or `refused` (the two members belong to different clusters)
  */
 export async function compare(
   options: ServerOptions,
   primary: Upstream,
   signal: AbortSignal,
+  waits = false,
 ): Promise<Comparison> {
   try {
     // Read the standby's WAL position before the primary's. In the opposite order, a healthy standby could seem to be
@@ -53,7 +59,10 @@ export async function compare(
     // To find out, read the checkpoint's position from the control file.
     const { dataDirectory, binDir, local } = options;
     const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-    const comparison = await compareEnd(options, endOf(control), primary, signal);
+    const known = { ...endOf(control), isIncomplete: control.isIncomplete };
+    const found =
+      waits && !control.isIncomplete ? await endOfLocalWal(options, known, primary, signal) : known;
+    const comparison = await compareEnd(options, found, primary, signal);
     return comparison.kind === 'fits' ? { kind: 'unknown', why: describeError(end) } : comparison;
   } catch (error) {
     if (!hasCode(error, 'unavailable', 'timed-out', 'invalid-answer')) throw error;
@@ -168,7 +177,7 @@ async function compareWal(
   const theirs = parts.slice(0, before.length).find((part) => part !== undefined);
   const own =
     theirs && (await readOwnWal(options, end, { file: walFileName(0, begin, size), offset, length }));
-  if (theirs !== undefined && own !== undefined && !own.equals(theirs)) {
+  if (theirs !== undefined && own !== undefined && end.isIncomplete !== true && !own.equals(theirs)) {
     const why = `the local WAL before ${formatPosition(position)} is not the same as on ${primary.name}: both members have a timeline ${end.timeline}, with different content`;
     return { kind: 'differs', why };
   }
@@ -248,6 +257,28 @@ export function endOf({ recovered, checkpoint, state, ...control }: DataControlF
     timeline: Math.max(control.timeline, recovered.timeline),
     position: recovered.position > last ? recovered.position : last,
   };
+}
+
+/**
+ * The control file lags behind the replay. For a standby that has replayed all its WAL but accepts no connections,
+ * this function moves `known` forward, as far as the WAL files show.
+ */
+async function endOfLocalWal(
+  options: ServerOptions,
+  known: DataEnd,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<DataEnd> {
+  const wal = new LocalWal(options.dataDirectory, known.segmentSize);
+  const { history } = await readPrimaryWal(options, primary, signal);
+  const timeline = Math.max(known.timeline, ...(await wal.timelines()));
+  // The standby is changing timelines. It does so only if its data fit.
+  if (timeline !== known.timeline) return known;
+  const fork = history.find((one) => one.timeline === timeline)?.position;
+  const beyond = fork && (await wal.endOfNextRecord(timeline, fork));
+  const position = beyond || (await wal.lastFileFrom(timeline, known.position));
+  const mayHaveMore = ((await configuredValue(options, 'restore_command', signal)) ?? '') !== '';
+  return { ...known, position: position > known.position ? position : known.position, mayHaveMore };
 }
 
 /** How far this running standby has replayed WAL. */

@@ -17,6 +17,19 @@ export interface ControlFileOptions {
   readonly timeout: Milliseconds;
 }
 
+/** A standby needs at least the values of its primary for these settings. Each maps to its label in pg_controldata. */
+const LIMITS = {
+  max_connections: 'max_connections setting',
+  max_worker_processes: 'max_worker_processes setting',
+  max_wal_senders: 'max_wal_senders setting',
+  max_prepared_transactions: 'max_prepared_xacts setting',
+  max_locks_per_transaction: 'max_locks_per_xact setting',
+} as const;
+
+type LimitName = keyof typeof LIMITS;
+
+export const LIMIT_NAMES = Object.keys(LIMITS) as readonly LimitName[];
+
 /** Extends `ControlFile` with the pg_control fields that pgcm needs while PostgreSQL is stopped. */
 export interface DataControlFile extends ControlFile {
   /**
@@ -26,6 +39,10 @@ export interface DataControlFile extends ControlFile {
   readonly recovered: TimelineSwitch;
   /** The size of a WAL file, in bytes. */
   readonly segmentSize: number;
+  /** The limits of the primary whose WAL this member has replayed last. */
+  readonly limits: Readonly<Record<LimitName, number>>;
+  /** True after a copy or a rewind, until the replay has made the data consistent. */
+  readonly isIncomplete: boolean;
 }
 
 /** The location of pg_controldata in the Debian packages and in the PGDG RPMs. */
@@ -121,5 +138,9 @@ export function parseControlData(text: string, dataDirectory: string): DataContr
       position: position('Minimum recovery ending location'),
     },
     segmentSize: number('Bytes per WAL segment'),
+    limits: Object.fromEntries(
+      LIMIT_NAMES.map((name) => [name, number(LIMITS[name])]),
+    ) as DataControlFile['limits'],
+    isIncomplete: position('Backup start location') !== 0n,
   };
 }

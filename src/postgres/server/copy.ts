@@ -61,7 +61,7 @@ export async function copy(
 
 /**
  * Checks that the old data belongs to the same cluster as the upstream server, and backs up this member's configuration
- * files. Does nothing if there is no old data, or if a failed operation has marked the old data as unusable.
+ * files. Does nothing if there is no old data, or if a failed operation has overwritten a part of it.
  */
 async function checkOldData(
   options: ServerOptions,
@@ -71,7 +71,10 @@ async function checkOldData(
 ): Promise<void> {
   const { dataDirectory, binDir, local } = options;
   const isEmpty = (await readdir(dataDirectory).catch(() => [])).length === 0;
-  if (isEmpty || (await unfinishedWork(options)) !== undefined) return;
+  if (isEmpty) return;
+  const unfinished = await unfinishedWork(options);
+  if (unfinished === 'refused rewind') await saveConfiguration(options);
+  if (unfinished !== undefined) return;
   const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   checkSameCluster(options, control.systemIdentifier, systemIdentifier, from);
   await saveConfiguration(options);

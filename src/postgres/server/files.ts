@@ -6,8 +6,8 @@ import { ifExists } from '../../util/if-exists.js';
  * Replaces the content of a file, or creates the file. Only the owner can read the file. After a crash or a power
  * failure, the file has either the old or the new content.
  */
-export async function replaceDurably(path: string, content: string): Promise<void> {
-  if ((await ifExists(readFile(path, 'utf8'))) === content) {
+export async function replaceDurably(path: string, content: string | Buffer): Promise<void> {
+  if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
     // The content is right, but may not be durable yet: an earlier process may have been killed between rename and
     // syncFolder. So sync the folder anyway. The sync is cheap if the folder has not changed.
     return syncFolder(dirname(path));

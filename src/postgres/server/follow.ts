@@ -1,18 +1,23 @@
+import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
-import { sqlState } from '../client/connection.js';
+import { isStarting } from '../client/connection.js';
 import { withAnyConnection } from '../client/kept-connection.js';
+import { applySettings } from './apply-settings.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, sendSignal } from './processes.js';
-import { followSettings, setWhileRunning, writeSettings } from './settings.js';
-
-const CANNOT_CONNECT_NOW = '57P03';
+import { followSettings, writeSettings } from './settings.js';
 
 /** Makes a running standby stream WAL from another member. See `Server.follow`. */
-export async function follow(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
+export async function follow(
+  options: ServerOptions,
+  from: Upstream,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
   const { local, dataDirectory } = options;
   const settings = followSettings(options, from);
   try {
-    await withAnyConnection(local, signal, (connection) => setWhileRunning(connection, settings));
+    await withAnyConnection(local, signal, (connection) => applySettings(connection, settings, log, signal));
   } catch (error) {
     if (!isStarting(error)) throw error;
     // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So do not wait
@@ -22,8 +27,4 @@ export async function follow(options: ServerOptions, from: Upstream, signal: Abo
     const postmaster = await findPostmaster(dataDirectory);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');
   }
-}
-
-function isStarting(error: unknown): boolean {
-  return sqlState(error instanceof Error ? error.cause : undefined) === CANNOT_CONNECT_NOW;
 }

@@ -6,11 +6,10 @@ import { quoteSetting } from './settings.js';
 
 /**
  * Copies this member's configuration files to pgcm's state directory, before pg_rewind or pg_basebackup replaces them
- * with the primary's. Without this copy, the member would lose its own settings, such as its port and memory limits. If
- * postgresql.conf is outside of the data directory, these tools do not replace it, so this function does nothing.
+ * with the primary's. Without this copy, the member would lose its own settings, such as its port and memory limits,
+ * and all that it has set with ALTER SYSTEM.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
-  if (options.configFile !== '') return;
   const files = await configurationIn(options.dataDirectory);
   await makeFolder(savedIn(options));
   for (const [name, content] of files) await replaceDurably(join(savedIn(options), name), content);
@@ -21,15 +20,12 @@ export async function saveConfiguration(options: ServerOptions): Promise<void> {
  * files that were copied from the primary, and changes only the port and the socket directory.
  */
 export async function restoreConfiguration(options: ServerOptions, data: string): Promise<void> {
-  if (options.configFile !== '') return;
   const saved = await configurationIn(savedIn(options));
   for (const [name, content] of saved) await replaceDurably(join(data, name), content);
-  if (saved.has(MAIN_CONFIG)) return;
-  const copied = (await configurationIn(data)).get(MAIN_CONFIG) ?? '';
-  await replaceDurably(
-    join(data, MAIN_CONFIG),
-    `${copied}\n# Settings of this member:\n${placeSettings(options)}`,
-  );
+  if (options.configFile !== '' || saved.has(MAIN_CONFIG)) return;
+  const copied = (await configurationIn(data)).get(MAIN_CONFIG) ?? Buffer.alloc(0);
+  const own = Buffer.from(`\n# Settings of this member:\n${placeSettings(options)}`);
+  await replaceDurably(join(data, MAIN_CONFIG), Buffer.concat([copied, own]));
 }
 
 /** The postgresql.conf lines that set this member's port and socket directory. */
@@ -43,13 +39,9 @@ function savedIn({ stateDirectory }: ServerOptions): string {
   return join(stateDirectory, 'configuration');
 }
 
-/**
- * Returns the name and content of each .conf file in `folder`. Skips postgresql.auto.conf, because pgcm writes this
- * file itself.
- */
-async function configurationIn(folder: string): Promise<ReadonlyMap<string, string>> {
-  const names = await readdir(folder).catch(() => []);
-  const own = names.filter((name) => name.endsWith('.conf') && name !== 'postgresql.auto.conf');
-  const read = own.map(async (name) => [name, await readFile(join(folder, name), 'utf8')] as const);
+/** Returns the name and content of each .conf file in `folder`. */
+async function configurationIn(folder: string): Promise<ReadonlyMap<string, Buffer>> {
+  const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.conf'));
+  const read = names.map(async (name) => [name, await readFile(join(folder, name))] as const);
   return new Map(await Promise.all(read));
 }

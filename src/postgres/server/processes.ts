@@ -104,15 +104,34 @@ export function isAlive({ pid, started }: DataProcess): boolean {
   return readProcess(pid)?.started === started;
 }
 
+export interface Activity {
+  readonly title: string;
+  /** The CPU time that the process has used, in clock ticks. */
+  readonly ticks: number;
+  /** Whether the process waits for something other than a disk or a processor. */
+  readonly sleeps: boolean;
+}
+
+/** Returns undefined if the process has exited. */
+export function activityOf(pid: number): Activity | undefined {
+  const [fields, title] = [statOf(pid), attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'))];
+  if (fields === undefined || title === undefined) return undefined;
+  return { title, ticks: Number(fields[11]) + Number(fields[12]), sleeps: fields[0] === 'S' };
+}
+
 /** Returns undefined if the process has exited. */
 function readProcess(pid: number): (DataProcess & { readonly isForked: boolean }) | undefined {
-  const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  // The second field of /proc/PID/stat is the program name, in parentheses. The name itself can contain blanks and
-  // parentheses. So skip past the last closing parenthesis before splitting. `fields[0]` is then the third field.
-  const fields = stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
+  const fields = statOf(pid);
   const [state, flags, started] = [fields?.[0], fields?.[6], fields?.[19]];
   if (state === undefined || started === undefined || state === 'Z' || state === 'X') return undefined;
   return { pid, started, isForked: (Number(flags) & FORKED) !== 0 };
+}
+
+function statOf(pid: number): readonly string[] | undefined {
+  const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
+  // The second field of /proc/PID/stat is the program name, in parentheses. The name itself can contain blanks and
+  // parentheses. So skip past the last closing parenthesis before splitting. The result begins with the third field.
+  return stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 
 function isProgram(pid: number): boolean {

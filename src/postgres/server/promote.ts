@@ -7,10 +7,19 @@ import { barrierAround } from '../../domain/synchronous-names.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
-import { placeOf, textOf, withConnection, WRITTEN_TIMELINE, type Connection } from '../client/connection.js';
+import {
+  isStarting,
+  placeOf,
+  textOf,
+  withConnection,
+  WRITTEN_TIMELINE,
+  type Connection,
+} from '../client/connection.js';
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
+import { promoteByFile } from './promote-file.js';
+import { checkFork, guardPromotion } from './promotion-guards.js';
 import {
   isRestoreCommandPaused,
   isStartupIdle,
@@ -76,7 +85,7 @@ export async function promote(
 ): Promise<bigint> {
   const { local, dataDirectory } = options;
   const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
-    if (!(await isPrimary(connection))) {
+    if (await guardPromotion(options, connection, log, on)) {
       await reserveTimelines(dataDirectory, timeline);
       await disableRestoreCommand(options, connection, log, on);
       await connection.query('SELECT pg_promote(false)');
@@ -86,13 +95,19 @@ export async function promote(
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
-      flushed(options, connection, timeline),
+      flushed(options, connection, timeline, on),
       withConnection(local, local.timeout, on, (another) => another.query('SELECT 1')),
       signalFile,
     ]);
     return position;
   };
-  return withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+  try {
+    return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+  } catch (error) {
+    if (!isStarting(error)) throw error;
+  }
+  await promoteByFile(options, timeline, PROMOTION_LIMIT, signal);
+  return withConnection(local, PROMOTION_LIMIT, signal, work);
 }
 
 /** The delay between the promotion and the first checkpoint. It gives clients time to connect to the new primary. */
@@ -178,7 +193,13 @@ async function waitUntil(
 }
 
 /** Proves that the new primary can write to its disk. Returns its WAL flush position. */
-async function flushed(options: ServerOptions, connection: Connection, timeline: number): Promise<bigint> {
+async function flushed(
+  options: ServerOptions,
+  connection: Connection,
+  timeline: number,
+  signal: AbortSignal,
+): Promise<bigint> {
+  await checkFork(options, connection, timeline, signal);
   await connection.query(FLUSH);
   const [row] = await connection.query(
     `SELECT ${WRITTEN_TIMELINE} AS timeline, pg_current_wal_flush_lsn()::text AS position`,

@@ -4,20 +4,34 @@ import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Comparison, CopyProgress, Server, ServerState, Upstream } from '../../domain/server.js';
+import type {
+  Comparison,
+  CopyProgress,
+  Duty,
+  Fitness,
+  Recovery,
+  Server,
+  ServerState,
+  Upstream,
+} from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { LogOnce } from '../../util/log-once.js';
-import { SpareConnection } from '../client/connection.js';
+import { SpareConnection, withConnection, type Session } from '../client/connection.js';
+import { KeptConnection } from '../client/kept-connection.js';
 import { ifExists } from '../../util/if-exists.js';
 import { compare } from './compare.js';
 import { copy } from './copy.js';
 import { create, prepareRunning } from './create.js';
+import { readFitness } from './fitness.js';
 import { follow } from './follow.js';
+import { capWalTimeouts, keepSettings } from './keep-settings.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './processes.js';
 import { finishPromotion, promote } from './promote.js';
-import { capWalTimeouts, start } from './start.js';
+import { hasWal, RecoveryWatch } from './recovery.js';
+import { start } from './start.js';
+import { whyDied } from './startup-log.js';
 import { removeLeftData } from './replace-data.js';
 import { rewind } from './rewind.js';
 import { XminRelease } from './slot-xmin.js';
@@ -42,12 +56,9 @@ export class PostgresServer implements Server {
   /** After a promotion, `#finish()` runs the first checkpoint in the background. This controller aborts that call. */
   #finishing = new AbortController();
   readonly #warned = new LogOnce();
-  /**
-   * True from the start of PostgreSQL until pgcm has capped wal_sender_timeout and wal_receiver_timeout. Capping needs
-   * a connection. If PostgreSQL is slow to accept connections, `start()` returns without capping the timeouts. Then
-   * `keepSlots()`, which runs regularly, caps them later.
-   */
-  #mustCapTimeouts = false;
+  readonly #recovery: RecoveryWatch;
+  /** The regular checks of the settings share this connection, so that they add no logins to PostgreSQL's log. */
+  readonly #checking: KeptConnection;
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
   readonly #spare: SpareConnection;
   readonly #xmins: XminRelease;
@@ -56,6 +67,8 @@ export class PostgresServer implements Server {
     this.#options = options;
     this.#log = log;
     this.#spare = new SpareConnection(options.local);
+    this.#checking = new KeptConnection(options.local, () => undefined);
+    this.#recovery = new RecoveryWatch(options);
     this.#xmins = new XminRelease(options.local);
   }
 
@@ -114,8 +127,44 @@ export class PostgresServer implements Server {
     await copy(this.#options, from, onProgress, signal);
   }
 
-  compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
-    return compare(this.#options, primary, signal);
+  async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
+    return compare(this.#options, primary, signal, (await this.recovery()) === 'waits');
+  }
+
+  recovery(): Promise<Recovery> {
+    return this.#recovery.look();
+  }
+
+  hasWal(position: bigint, signal: AbortSignal): Promise<boolean> {
+    return hasWal(this.#options, position, signal);
+  }
+
+  whyDied(signal: AbortSignal): Promise<string | undefined> {
+    return runWithDeadline(`reading ${this.#options.logFile}`, LOOK_LIMIT, signal, () =>
+      whyDied(this.#options),
+    );
+  }
+
+  keepSettings(duty: Duty, signal: AbortSignal): Promise<void> {
+    return this.#check(signal, (connection, isGuarded) =>
+      keepSettings(this.#options, connection, duty, { isGuarded, log: this.#log }),
+    );
+  }
+
+  fitness(signal: AbortSignal): Promise<Fitness> {
+    return this.#check(signal, (connection, isGuarded) =>
+      readFitness(this.#options, connection, isGuarded, signal),
+    );
+  }
+
+  async #check<T>(
+    signal: AbortSignal,
+    work: (connection: Session, isGuarded: boolean) => Promise<T>,
+  ): Promise<T> {
+    const state = await this.look(signal);
+    if (state.kind !== 'running')
+      throw new PgcmError('unavailable', `PostgreSQL of ${this.#options.member} is not running`);
+    return work({ query: (sql) => this.#checking.query(sql, signal) }, state.isGuarded);
   }
 
   async rewind(from: Upstream, signal: AbortSignal): Promise<void> {
@@ -128,7 +177,6 @@ export class PostgresServer implements Server {
     primary: Upstream | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    await this.#capTimeouts(signal);
     await keepSlots(this.#options, members, primary, signal, this.#xmins);
     if (primary !== undefined) return;
     const found = (await unsafeSettings(this.#options, signal)).join('; ');
@@ -139,7 +187,7 @@ export class PostgresServer implements Server {
   }
 
   async start(from: Upstream | undefined, signal: AbortSignal): Promise<void> {
-    const { member, dataDirectory } = this.#options;
+    const { member, dataDirectory, local } = this.#options;
     const state = await this.look(signal);
     if (state.kind === 'running') {
       throw new PgcmError(
@@ -158,16 +206,10 @@ export class PostgresServer implements Server {
       );
     }
     await forgetNew(this.#options);
-    this.#mustCapTimeouts = true;
     const acceptsConnections = await start(this.#options, from, this.#log, signal);
-    if (acceptsConnections) await this.#capTimeouts(signal);
+    // After a slow start, `keepSettings` does this.
+    if (acceptsConnections) await withConnection(local, local.timeout, signal, capWalTimeouts);
     await removeLeftData(this.#options);
-  }
-
-  async #capTimeouts(signal: AbortSignal): Promise<void> {
-    if (!this.#mustCapTimeouts) return;
-    await capWalTimeouts(this.#options, signal);
-    this.#mustCapTimeouts = false;
   }
 
   /**
@@ -182,7 +224,7 @@ export class PostgresServer implements Server {
   }
 
   follow(from: Upstream, signal: AbortSignal): Promise<void> {
-    return follow(this.#options, from, signal);
+    return follow(this.#options, from, this.#log, signal);
   }
 
   keepReady(): void {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Upstream } from '../../domain/server.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
-import type { Connection } from '../client/connection.js';
+import type { Session } from '../client/connection.js';
 import { ifExists } from '../../util/if-exists.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
 import { replaceDurably } from './files.js';
@@ -23,11 +23,12 @@ export function followSettings(options: ServerOptions, from: Upstream | undefine
  * Settings that pgcm enforces, whatever the user has configured. With any other values, commits could be lost,
  * pg_rewind could fail, or a standby could refuse connections.
  */
-const ENFORCED_SETTINGS: Settings = {
+export const ENFORCED_SETTINGS: Settings = {
   fsync: 'on',
   full_page_writes: 'on',
   wal_log_hints: 'on',
   hot_standby: 'on',
+  recovery_target_timeline: 'latest',
   // After a crash, PostgreSQL must not restart by itself: pgcm decides what happens next.
   restart_after_crash: 'off',
 };
@@ -47,11 +48,19 @@ export async function makeStandby(
   await writeSettings(data, {
     ...followSettings(options, from),
     synchronous_standby_names: barrierAround([]),
-    recovery_target_timeline: 'latest',
     ...ENFORCED_SETTINGS,
   });
   // `replaceDurably` also fsyncs the directory, so the files removed above do not come back after a power failure.
   await replaceDurably(join(data, 'standby.signal'), '');
+}
+
+/** The settings in postgresql.auto.conf that are in the form in which ALTER SYSTEM and pgcm write them. */
+export async function readSettings(data: string): Promise<Settings> {
+  const text = (await ifExists(readFile(join(data, 'postgresql.auto.conf'), 'utf8'))) ?? '';
+  const lines = [...text.matchAll(/^([\w.]+) = '(.*)'$/gm)];
+  return Object.fromEntries(
+    lines.map(([, name = '', value = '']) => [name, value.replace(/\\(.)|'(')/g, '$1$2')]),
+  );
 }
 
 /**
@@ -80,7 +89,7 @@ function resumeCommand(line: string): string {
 }
 
 /** Changes settings with ALTER SYSTEM, and requests a reload. Does not wait for the new values to take effect. */
-export async function setWhileRunning(connection: Connection, settings: Settings): Promise<void> {
+export async function setWhileRunning(connection: Session, settings: Settings): Promise<void> {
   for (const [name, value] of Object.entries(settings)) {
     await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
   }

@@ -2,14 +2,14 @@ import { spawn } from 'node:child_process';
 import { open, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env, geteuid } from 'node:process';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { isDeepStrictEqual } from 'node:util';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
-import { withConnection } from '../client/connection.js';
 import { archiveLeftWal, startArguments } from './archive.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
@@ -23,7 +23,8 @@ import {
   type DataProcess,
 } from './processes.js';
 import { programOf } from './programs.js';
-import { makeStandby, setWhileRunning } from './settings.js';
+import { makeStandby, type Settings } from './settings.js';
+import { startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from './state-files.js';
 
@@ -55,8 +56,30 @@ export async function start(
   await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
+  const { binDir, local } = options;
+  const settingsNow = async (): Promise<Settings> =>
+    startSettings(
+      options,
+      await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal),
+      signal,
+    );
+  for (let settings = await settingsNow(); ;) {
+    try {
+      return await run(options, settings, signal);
+    } catch (error) {
+      // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
+      const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;
+      if (isDeepStrictEqual(next, settings)) throw error;
+      settings = next;
+    }
+  }
+}
+
+/** @returns whether PostgreSQL already accepts connections */
+async function run(options: ServerOptions, settings: Settings, signal: AbortSignal): Promise<boolean> {
+  const { dataDirectory } = options;
   const output = await StartupLog.begin(options);
-  const postmaster = findProcess(await launch(options));
+  const postmaster = findProcess(await launch(options, settings));
   if (postmaster === undefined) throw await output.failure();
   await rememberPostmaster(options, postmaster);
   const acceptsConnections = await untilReady(options, postmaster, output, signal);
@@ -120,11 +143,12 @@ async function prepareWal(options: ServerOptions, log: Log, signal: AbortSignal)
  * Starts the postmaster detached (setsid), so that PostgreSQL keeps running when pgcm exits.
  * @returns the process ID of the postmaster
  */
-async function launch(options: ServerOptions): Promise<number> {
+async function launch(options: ServerOptions, settings: Settings): Promise<number> {
+  const overrides = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
   const program = await programOf(options, 'postgres');
   const output = await open(options.logFile, 'a', 0o640);
   try {
-    const child = spawn(program, startArguments(options), {
+    const child = spawn(program, [...startArguments(options), ...overrides], {
       stdio: ['ignore', output.fd, output.fd],
       detached: true,
       cwd: '/',
@@ -170,28 +194,4 @@ async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boo
   const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
   const lines = text.split('\n').map((line) => line.trim());
   return lines[0] === String(pid) && lines[7] === 'ready';
-}
-
-/**
- * The highest value that pgcm allows for wal_sender_timeout and wal_receiver_timeout, in milliseconds. The value 0
- * means "no timeout", so it also counts as too high.
- */
-const MAX_WAL_TIMEOUT = 5_000;
-
-/**
- * Caps wal_sender_timeout and wal_receiver_timeout, so that PostgreSQL notices a frozen standby or a frozen primary
- * within seconds.
- */
-export async function capWalTimeouts({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
-  await withConnection(local, local.timeout, signal, async (connection) => {
-    const rows = await connection.query(
-      `SELECT name FROM pg_settings WHERE name IN ('wal_sender_timeout', 'wal_receiver_timeout')
-       AND setting::int NOT BETWEEN 1 AND ${MAX_WAL_TIMEOUT}`,
-    );
-    if (rows.length === 0) return;
-    await setWhileRunning(
-      connection,
-      Object.fromEntries(rows.map(({ name }) => [String(name), `${MAX_WAL_TIMEOUT}ms`])),
-    );
-  });
 }

@@ -17,12 +17,13 @@ import type {
   Walsender,
 } from '../../domain/replication.js';
 import type { Revision } from '../../domain/route.js';
-import { barrierAround } from '../../domain/synchronous-names.js';
+import { barrierAround, listOf } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { releaseWaitingCommits, isBarrierInUse, prove, settle, untilBarrierInUse } from './proof.js';
 import type { ReplicationLog } from './replication-log.js';
 import type { Standbys } from './standbys.js';
+import { UnfitStandbys } from './unfit-standbys.js';
 import { WalsenderSilence } from './walsender-silence.js';
 
 export interface EntitlementUpdaterOptions {
@@ -31,6 +32,7 @@ export interface EntitlementUpdaterOptions {
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   readonly replication: ReplicationControl;
   readonly addressOf: (member: string) => Address | undefined;
+  readonly couldTakeOver?: ((member: string) => boolean) | undefined;
   readonly standbys: Standbys;
   readonly wanted: number;
   /** If true, commits block while no standby is eligible for promotion. */
@@ -71,6 +73,7 @@ export class EntitlementUpdater {
   readonly #session: ReplicationSession;
   readonly #options: EntitlementUpdaterOptions;
   readonly #silence = new WalsenderSilence();
+  readonly #unfit = new UnfitStandbys();
 
   constructor(session: ReplicationSession, options: EntitlementUpdaterOptions) {
     this.#session = session;
@@ -89,6 +92,9 @@ export class EntitlementUpdater {
       log.recovered();
       return ended;
     }
+    // pgcm never empties the list while a standby is entitled, so somebody else has. Do not wait for etcd to undo this.
+    const entitled = standbysOf(own.record, this.#options.self);
+    if (look.names === '' && entitled.length > 0) await this.#session.setNames(listOf(entitled), signal);
     // Read the record from etcd again. Another process may have changed it before this process got the advisory lock.
     const read = await this.#read(signal);
     const seen = await this.#session.look(signal);
@@ -126,13 +132,19 @@ export class EntitlementUpdater {
   }
 
   #plan({ record }: ReadRecord, look: ReplicationSnapshot): Plan {
-    const { self, standbys, wanted, strict } = this.#options;
+    const { self, standbys, wanted, strict, couldTakeOver = () => true } = this.#options;
     const now = monotonic();
+    const entitled = standbysOf(record, self);
     return planFor({
       self,
       record,
       names: look.names,
-      there: standbys.there(standbysOf(record, self), look, now),
+      there: standbys.there(entitled, look, now),
+      replaceable: this.#unfit.lasting(
+        entitled.filter((name) => !couldTakeOver(name)),
+        now,
+      ),
+      couldTakeOver,
       candidates: standbys.candidates(look, now),
       wanted,
       strict,

@@ -32,6 +32,8 @@ export interface ReplicationManagerOptions {
   readonly localName: (signal: AbortSignal) => Promise<string>;
   /** Returns the address of a member, if known. */
   readonly addressOf: (member: string) => Address | undefined;
+  /** Whether a standby could take over now. Without this function, every standby counts as able to. */
+  readonly couldTakeOver?: ((member: string) => boolean) | undefined;
   /** The value of the option `sync-standbys`. */
   readonly wanted: number;
   /** Whether the option `sync-mode` is `strict`. */

@@ -1,0 +1,41 @@
+import { PgcmError } from '../../domain/errors.js';
+import type { Log } from '../../domain/log.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/clock.js';
+import { abortError, sleep } from '../../util/deadline.js';
+import type { Session } from '../client/connection.js';
+import { brokenLines, unblockReloads } from './ignored-reloads.js';
+import { quoteText, setWhileRunning, type Settings } from './settings.js';
+
+/** A reload takes a few milliseconds, unless the host is overloaded. */
+const RELOAD_LIMIT: Milliseconds = 5_000;
+const POLL_INTERVAL: Milliseconds = 2;
+
+/**
+ * Changes settings, and waits until PostgreSQL uses them, even if a configuration file has an error.
+ * @param settings values in the form in which SHOW prints them
+ * @throws PgcmError `refused` if PostgreSQL does not take the values
+ */
+export async function applySettings(
+  connection: Session,
+  settings: Settings,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
+  // This comes first, because ALTER SYSTEM fails if the error is in postgresql.auto.conf.
+  if ((await brokenLines(connection)).length > 0) await unblockReloads(connection, log);
+  await setWhileRunning(connection, settings);
+  const values = Object.entries(settings).map(([name, value]) => `(${quoteText(name)}, ${quoteText(value)})`);
+  const end = monotonic() + RELOAD_LIMIT;
+  for (;;) {
+    const rows = await connection.query(
+      `SELECT name FROM (VALUES ${values.join(', ')}) AS wanted (name, value) WHERE current_setting(name) <> value`,
+    );
+    if (rows.length === 0) return;
+    if (monotonic() > end) {
+      const names = rows.map(({ name }) => String(name)).join(', ');
+      throw new PgcmError('refused', `PostgreSQL does not use pgcm's value of ${names}, even after a reload`);
+    }
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'waiting for a reload');
+  }
+}

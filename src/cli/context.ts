@@ -13,6 +13,8 @@ export interface Output {
 export interface CommandContext<C extends CommandName> {
   /** The options that are declared for this command. */
   readonly config: ConfigOf<C>;
+  /** The options that were given on the command line. */
+  readonly flags?: ReadonlySet<string>;
   readonly log: Log;
   /**
    * Aborted by the first SIGINT, SIGTERM or SIGHUP. `signal.reason` is then an `Interrupted` object with the exit

@@ -92,10 +92,17 @@ async function runCommand(
     streams.stdout.write(showConfig(loaded));
     return 0;
   }
-  return await start(command, commands, loaded.config, { log, env, streams, signal });
+  return await start(command, commands, loaded.config, {
+    log,
+    env,
+    streams,
+    signal,
+    flags: new Set(flags.keys()),
+  });
 }
 
 interface Surroundings {
+  readonly flags: ReadonlySet<string>;
   readonly log: Log;
   readonly env: Environment;
   readonly streams: Streams;
@@ -106,11 +113,12 @@ async function start(
   name: CommandName,
   commands: Commands,
   config: Config,
-  { log, env, streams, signal }: Surroundings,
+  { log, env, streams, signal, flags }: Surroundings,
 ): Promise<number> {
   const command = await commands[name]();
   return await command.run({
     config,
+    flags,
     log,
     signal,
     env: { NOTIFY_SOCKET: env['NOTIFY_SOCKET'], WATCHDOG_USEC: env['WATCHDOG_USEC'] },

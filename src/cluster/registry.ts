@@ -40,6 +40,10 @@ export async function createDefaultManager(config: PacemakerConfig): Promise<Clu
 }
 
 /** The output of `pgcm cluster-config`. Only Pacemaker needs such a configuration. */
-export async function clusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
-  return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, signal);
+export async function clusterConfig(
+  config: ClusterConfig,
+  flags: ReadonlySet<string>,
+  signal: AbortSignal,
+): Promise<string> {
+  return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, flags, signal);
 }

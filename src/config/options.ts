@@ -608,14 +608,14 @@ export const options = {
   'postgres-socket-dir': option({
     kind: path('refused'),
     default: '/var/run/postgresql',
-    commands: ['supervise', 'create', 'adopt'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
     explain:
       'The socket folder of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
     default: 5432,
-    commands: ['supervise', 'create', 'adopt'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
     explain: 'The port of the local PostgreSQL.',
   }),
   'postgres-user': option({
@@ -681,7 +681,7 @@ export const options = {
   'sync-mode': option({
     kind: choice('async', 'strict'),
     default: 'async',
-    commands: ['supervise'],
+    commands: ['supervise', 'cluster-config'],
     explain:
       'Only if pgcm runs PostgreSQL: what happens when no standby is available to confirm commits. With ' +
       '"async", pgcm records in etcd that no standby may be promoted, and then the primary continues ' +
@@ -700,13 +700,13 @@ export const options = {
   'postgres-bin-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['supervise', 'create', 'adopt'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
     explain: 'The folder of the programs of PostgreSQL. If not set: /usr/lib/postgresql/VERSION/bin.',
   }),
   'agent-state-dir': option({
     kind: path('refused'),
     default: '/var/lib/pgcm',
-    commands: ['supervise', 'create', 'adopt'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
     explain:
       'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, the folder ' +
       "holds this member's latest copy of the entitlement record (the list of members that may be " +
@@ -743,7 +743,7 @@ export const options = {
   'postgres-config-file': option({
     kind: path('allowed'),
     default: '',
-    commands: native,
+    commands: [...native, 'cluster-config'],
     explain:
       'The path of postgresql.conf, if this file is outside of the data directory. If not set, PostgreSQL ' +
       'uses the postgresql.conf in the data directory. pg_basebackup and pg_rewind would overwrite a ' +
@@ -753,14 +753,14 @@ export const options = {
   'postgres-log-file': option({
     kind: path('allowed'),
     default: '',
-    commands: native,
+    commands: [...native, 'cluster-config'],
     explain:
       'The file for the output of PostgreSQL. If not set, pgcm uses ' + '/var/log/postgresql/postgresql.log.',
   }),
   'standby-user': option({
     kind: text({ empty: 'refused' }),
     default: 'replicator',
-    commands: native,
+    commands: [...native, 'cluster-config'],
     explain:
       'The role with which standbys connect to the primary. pg_rewind uses the same role. ' +
       'docs/manual.md lists the rights that the role needs.',
@@ -768,7 +768,7 @@ export const options = {
   'standby-conninfo': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: native,
+    commands: [...native, 'cluster-config'],
     explain:
       'More connection parameters for standbys, in the format of libpq. Example: sslmode=verify-full ' +
       'passfile=/var/lib/postgresql/.pgpass. Put the password in the passfile, not in this option.',

@@ -96,6 +96,26 @@ describe('cluster-config', () => {
       });
     });
 
+    it(`${tool}: a flag for a setting of PostgreSQL becomes a parameter that the agent declares`, async () => {
+      const pinned = [
+        ['agent-state-dir', 'statedir', '/srv/state'],
+        ['postgres-bin-dir', 'bindir', '/opt/bin'],
+        ['postgres-config-file', 'config', '/etc/pg.conf'],
+        ['postgres-log-file', 'logfile', '/srv/pg.log'],
+        ['postgres-port', 'pgport', '5432'],
+        ['postgres-socket-dir', 'socketdir', '/run/pg'],
+        ['standby-conninfo', 'conninfo_opt', 'sslmode=require connect_timeout=5'],
+        ['standby-user', 'repuser', 'copier'],
+        ['sync-mode', 'sync_mode', 'strict'],
+      ] as const;
+      const flags = Object.fromEntries(pinned.map(([flag, , value]) => [flag, value]));
+      const { parameters } = meaningOf(tool, await rendered(tool, { ...playground, ...flags }));
+      for (const [, name, value] of pinned) {
+        assert.equal(parameters[name], value);
+        assert.equal(agentDefaults()[name], '', `the agent does not declare ${name}`);
+      }
+    });
+
     it(`${tool}: --pacemaker-resource names the clone resource, and the primitive inside it gets a different name`, async () => {
       const other = meaningOf(tool, await rendered(tool, { ...playground, 'pacemaker-resource': 'pgsql' }));
       assert.equal(other.resource, 'pgsql of pgsql-member');
@@ -154,6 +174,9 @@ describe('cluster-config', () => {
     ['agent-socket', '/run/$(reboot)'],
     ['pacemaker-resource', 'ms Postgresql'],
     ['pacemaker-resource', '1ms'],
+    ['postgres-bin-dir', '/opt/$(id)'],
+    ['standby-user', 'a"b'],
+    ['standby-conninfo', "options='-c x'"],
   ];
   for (const [option, value] of bad) {
     it(`refuses ${option} ${value}`, async () => {

@@ -6,9 +6,34 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { packageFile } from '../../util/package-root.js';
+import { parameterOf, type Settings } from './parameters.js';
+
+const PATH = [/^\/[A-Za-z0-9._/+@-]*$/, 'use an absolute path with letters, digits and . _ / + @ -'] as const;
+const WORD = [/^\w[\w.-]*$/, 'use letters, digits and . _ -'] as const;
+
+/**
+ * Options of `pgcm supervise` that the resource can pin to one value for all hosts, each with the values that are safe
+ * to print. A member whose option differs from the parameter does not start (see parameters.ts).
+ */
+const pinnable = {
+  'postgres-config-file': PATH,
+  'postgres-bin-dir': PATH,
+  'postgres-port': WORD,
+  'postgres-socket-dir': PATH,
+  'postgres-log-file': PATH,
+  'standby-user': WORD,
+  'standby-conninfo': [
+    /^\w+=[\w./:,@+-]+( \w+=[\w./:,@+-]+)*$/,
+    'use NAME=VALUE pairs without quotes, whose values have only letters, digits and . _ / : , @ + -',
+  ],
+  'sync-mode': WORD,
+  'agent-state-dir': PATH,
+} as const;
+
+type Pinned = keyof typeof pinnable;
 
 /** The options of `pgcm cluster-config`. */
-export interface ClusterConfig {
+export interface ClusterConfig extends Pick<Settings, Pinned> {
   readonly 'cluster-tool': 'crm' | 'pcs';
   readonly 'cluster-members': readonly string[];
   readonly 'pacemaker-resource': string;
@@ -21,9 +46,17 @@ export interface ClusterConfig {
 
 const READ_TIMEOUT: Milliseconds = 5_000;
 
-/** Renders the Pacemaker configuration for pgcm's own resource agent. There is one template each for crm and pcs. */
-export async function renderClusterConfig(config: ClusterConfig, signal: AbortSignal): Promise<string> {
-  const parameters = agentParameters(config);
+/**
+ * Renders the Pacemaker configuration for pgcm's own resource agent. There is one template each for crm and pcs.
+ * @param flags the options that were given on the command line. Only these are pinned, because the values in a
+ * configuration file may differ from host to host.
+ */
+export async function renderClusterConfig(
+  config: ClusterConfig,
+  flags: ReadonlySet<string>,
+  signal: AbortSignal,
+): Promise<string> {
+  const parameters = agentParameters(config, flags);
   const path = packageFile('templates', `cluster.${config['cluster-tool']}.template`);
   const clone = cloneId(config['pacemaker-resource']);
   const template = await readTemplate(path, signal);
@@ -67,19 +100,24 @@ interface AgentParameter {
  * restricted to safe characters.
  * @throws PgcmError with the code `usage`. Its message lists the invalid options.
  */
-function agentParameters(settings: ClusterConfig): readonly AgentParameter[] {
-  const paths = (['postgres-data-dir', 'agent-socket'] as const)
-    .filter((name) => !/^\/[A-Za-z0-9._/+@-]*$/.test(settings[name]))
-    .map((name) => {
-      const value = settings[name] === '' ? 'is not set' : `${quote(settings[name])} is not valid`;
-      return `${name} ${value}: use an absolute path with letters, digits and . _ / + @ -`;
-    });
-  const problems = [...membersProblems(settings['cluster-members']), ...paths];
+function agentParameters(settings: ClusterConfig, flags: ReadonlySet<string>): readonly AgentParameter[] {
+  const pinned = (Object.keys(pinnable) as Pinned[]).filter(
+    (name) => flags.has(name) && settings[name] !== '',
+  );
+  const rules = { ...pinnable, 'postgres-data-dir': PATH, 'agent-socket': PATH };
+  const invalid = (['postgres-data-dir', 'agent-socket', ...pinned] as const).flatMap((name) => {
+    const [pattern, advice] = rules[name];
+    const value = String(settings[name]);
+    if (pattern.test(value)) return [];
+    return [`${name} ${value === '' ? 'is not set' : `${quote(value)} is not valid`}: ${advice}`];
+  });
+  const problems = [...membersProblems(settings['cluster-members']), ...invalid];
   if (problems.length > 0) throw new PgcmError('usage', problems.join('; '));
   return [
     { name: 'pgdata', value: settings['postgres-data-dir'] },
     { name: 'socket', value: settings['agent-socket'] },
     { name: 'rebuild', value: settings['agent-rebuild'] ? 'yes' : 'no' },
+    ...pinned.map((name) => ({ name: parameterOf(name), value: String(settings[name]) })),
   ];
 }
 

@@ -8,5 +8,7 @@ export const clusterConfigHelp = {
       '`pgcm cluster-config` itself changes nothing. Its output includes no fencing devices.',
     'First install the agent on every node (docs/install-agent.md). This command needs --cluster-members ' +
       'and --postgres-data-dir.',
+    'A flag for a setting of PostgreSQL, such as --postgres-port or --sync-mode, adds a parameter to the resource. ' +
+      'pgcm supervise still uses its own option. A member whose option differs from the parameter does not start.',
   ],
 };

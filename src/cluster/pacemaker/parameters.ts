@@ -42,6 +42,11 @@ const options: Readonly<Record<string, keyof Settings>> = {
   sync_mode: 'sync-mode',
 };
 
+/** The name of the resource parameter that must match an option. */
+export function parameterOf(option: keyof Settings): string {
+  return Object.keys(options).find((name) => options[name] === option) ?? option;
+}
+
 /**
  * Describes conflicts between the resource parameters and this host's pgcm options. Returns undefined if there are
  * none.

@@ -163,6 +163,12 @@ describe('Patroni', () => {
       assert.deepEqual(others, []);
     });
 
+    it('is refused if Patroni is about to move the primary to another member', async () => {
+      fake.scheduled = { at: new Date().toISOString(), from: 'pg01', to: 'pg03' };
+      await assert.rejects(manager.switchover('pg02', id, never), isCode('refused', /from pg01 to "pg03"/));
+      assert.deepEqual(fake.changes, []);
+    });
+
     for (const clock of [-5_000, 5_000]) {
       it(`uses the leader's clock for the start time (clock skew: ${clock} ms)`, async () => {
         fake.clock = clock;

@@ -1,9 +1,10 @@
+import { quote } from '../../domain/address.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import { parseCluster } from './answers.js';
+import { parseCluster, type Cluster } from './answers.js';
 import type { Members } from './members.js';
 import type { Answer, Rest } from './rest.js';
 import { isPrimary, statusOf } from './view.js';
@@ -54,7 +55,7 @@ export class Switchovers {
 
   /**
    * Asks Patroni to make `member` the primary, and returns once the old primary begins to shut down. If Patroni already
-   * has a request that is due within a minute, no second request is sent.
+   * has a request that is due within a minute, no second request is sent. That request must have the same target.
    * @throws PgcmError with the code `refused` or `no-primary` if this call certainly did not start a switchover
    * @throws PgcmError with the code `in-doubt` if Patroni might still move the primary
    */
@@ -65,7 +66,16 @@ export class Switchovers {
     if (leader === undefined)
       throw new PgcmError('no-primary', 'Patroni has no primary that could be moved now');
     if (leader === member) return;
-    if (!(await this.#isPending(leader, signal))) {
+    const pending = await this.#pending(leader, signal);
+    if (pending !== undefined && pending.to !== member) {
+      const target = pending.to === undefined ? 'a member of its own choice' : quote(pending.to);
+      throw new PgcmError(
+        'refused',
+        `Patroni is about to move the primary from ${leader} to ${target}, so pgcm has not requested a move to ${member}. ` +
+          'To see the state of that switchover, run: patronictl list',
+      );
+    }
+    if (pending === undefined) {
       await this.#catchUp(leader, member, signal);
       onMove([leader, member]);
       await this.#schedule(leader, member);
@@ -191,17 +201,21 @@ export class Switchovers {
     }
   }
 
+  async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {
+    return (await this.#pending(primary, signal)) !== undefined;
+  }
+
   /**
-   * Whether a switchover away from `primary` is due within a minute. pgcm asks the Patroni on `primary`, because a
+   * The switchover away from `primary` that is due within a minute, if any. pgcm asks the Patroni on `primary`, because a
    * new request appears there first.
    */
-  async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {
+  async #pending(primary: string, signal: AbortSignal): Promise<Cluster['scheduled_switchover']> {
     const { rest, members } = this.#parts;
     const url = `${members.urlOf(primary)}/cluster`;
     const { scheduled_switchover: found } = parseCluster((await rest.get(url, signal)).body, url);
-    if (found === undefined || (found.from !== undefined && found.from !== primary)) return false;
+    if (found === undefined || (found.from !== undefined && found.from !== primary)) return undefined;
     const isLater = Date.parse(found.at ?? '') > Date.now() + MAX_LEAD_TIME;
-    return !isLater;
+    return isLater ? undefined : found;
   }
 
   /**

@@ -4,6 +4,7 @@ import type {
   EntitlementReading,
   EntitlementStore,
 } from '../../src/domain/entitlement.js';
+import { PgcmError } from '../../src/domain/errors.js';
 import type { Revision } from '../../src/domain/route.js';
 import { Followers } from './followers.js';
 
@@ -31,6 +32,8 @@ export class FakeEntitlements implements EntitlementStore {
   topologyRemoved = false;
   /** If this is set, reads fail with this error. */
   failure: Error | undefined;
+  /** If true, reads work, but writes fail, as when etcd has reached its space quota. */
+  isFull = false;
   /** Called before each write. */
   onWrite: (record: Entitlement) => void = () => undefined;
   /** Applies the delayed write (see the Fate 'doubt-late'). Returns whether the write succeeded. */
@@ -69,6 +72,7 @@ export class FakeEntitlements implements EntitlementStore {
 
   write(record: Entitlement, expected: Revision): Promise<EntitlementOutcome> {
     this.onWrite(record);
+    if (this.isFull) return Promise.reject(new PgcmError('unavailable', 'etcd is full'));
     const make = (): boolean => {
       if (expected !== this.#reading.revision) return false;
       this.written.push(record);

@@ -348,6 +348,40 @@ describe('the replication manager', () => {
     await entitles();
   });
 
+  it('lets commits continue when the synchronous standby comes back while etcd is full', async () => {
+    store.put(confirmed);
+    primary.comes('pg02');
+    manage();
+    await entitles('pg02');
+    store.isFull = true;
+    primary.comes('pg03');
+    primary.goes('pg02');
+    await eventually(() => did.includes('record pg01,pg03'));
+    primary.comes('pg02');
+    await entitles('pg02');
+  });
+
+  it('removes the barrier again if a full etcd prevents adding the first standby', async () => {
+    store.put(confirmed);
+    store.isFull = true;
+    primary.comes('pg02');
+    manage();
+    await eventually(() => did.includes('record pg01,pg02'));
+    await eventually(() => did.includes(`names ${listOf([])}`));
+    store.isFull = false;
+    await entitles('pg02');
+  });
+
+  it('keeps the barrier while etcd is full, if an earlier write may still entitle a standby', async () => {
+    store.put(confirmed);
+    store.fates.push('doubt-late');
+    store.onWrite = () => void (store.isFull = store.late !== undefined);
+    primary.comes('pg02');
+    manage();
+    await eventually(() => store.isFull);
+    await stays(() => primary.names.includes('pgcm_barrier'), 400);
+  });
+
   it('with sync-mode strict, sets the barrier when the last standby is gone, and leaves it set', async () => {
     store.put(confirmed);
     primary.set(barrierAround([]));

@@ -8,7 +8,7 @@ import {
   type SeenRecord,
 } from '../../domain/entitlement.js';
 import { namesFor, planFor, standbysOf, type Plan } from '../../domain/entitlement-plan.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import type {
   ReplicationControl,
   ReplicationSnapshot,
@@ -34,6 +34,11 @@ export interface EntitlementUpdaterOptions {
   readonly addressOf: (member: string) => Address | undefined;
   readonly couldTakeOver?: ((member: string) => boolean) | undefined;
   readonly standbys: Standbys;
+  /**
+   * The revision of the record that synchronous_standby_names last matched, or undefined after a write in doubt. It
+   * outlives the session, because an error ends the session.
+   */
+  readonly matched: { revision: Revision | undefined };
   readonly wanted: number;
   /** If true, commits block while no standby is eligible for promotion. */
   readonly strict: boolean;
@@ -88,6 +93,9 @@ export class EntitlementUpdater {
     const { log } = this.#options;
     const look = await this.#session.look(signal);
     const ended = await this.#endSilent(look, signal);
+    const { self, strict, matched } = this.#options;
+    if (look.names === namesFor(new Set(standbysOf(own.record, self)), strict))
+      matched.revision = own.revision;
     if (this.#plan(own, look).kind === 'keep') {
       log.recovered();
       return ended;
@@ -208,9 +216,18 @@ export class EntitlementUpdater {
    * Always writes the record first, even if its list of members stays the same. The reason: an earlier write may still
    * be on its way to etcd, and could put a removed standby back into the record. The new write bumps the etcd revision,
    * so the compare-and-swap of the earlier write fails.
+   *
+   * If etcd accepts no write (for example, because it is full), the list that last matched this record may still be
+   * restored, provided that no write is in doubt since then. Otherwise a barrier would block commits indefinitely.
    */
-  async #shrink(read: ReadRecord, { standbys }: Plan, signal: AbortSignal): Promise<void> {
-    await this.#write(read, this.#kept(read, standbys), signal);
+  async #shrink(read: ReadRecord, { kind, standbys }: Plan, signal: AbortSignal): Promise<void> {
+    await this.#write(read, this.#kept(read, standbys), signal).catch((error: unknown) => {
+      const canRestore =
+        kind === 'settle' &&
+        this.#options.matched.revision === read.revision &&
+        hasCode(error, 'unavailable');
+      if (!canRestore) throw error;
+    });
     const { names, walsenders } = await this.#session.look(signal);
     const wanted = namesFor(standbys, this.#options.strict);
     if (names === wanted) return;
@@ -320,6 +337,7 @@ export class EntitlementUpdater {
           'another process has changed the record of who may be promoted since pgcm read it',
         );
       case 'in-doubt':
+        this.#options.matched.revision = undefined;
         throw new PgcmError(
           'in-doubt',
           `it is not known whether etcd has stored the record of who may be promoted: ${outcome.why}`,

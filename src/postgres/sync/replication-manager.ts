@@ -13,7 +13,7 @@ import { monotonic } from '../../util/clock.js';
 import { Latest } from '../../util/latest.js';
 import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
-import { EntitlementUpdater } from './entitlement-updater.js';
+import { EntitlementUpdater, type EntitlementUpdaterOptions } from './entitlement-updater.js';
 import { ReplicationLog } from './replication-log.js';
 import { Standbys } from './standbys.js';
 
@@ -69,6 +69,7 @@ export class ReplicationManager implements Service {
   readonly #log: ReplicationLog;
   readonly #known = new Latest<EntitlementReading | undefined>(undefined);
   #standbys: Standbys | undefined;
+  readonly #matched: EntitlementUpdaterOptions['matched'] = { revision: undefined };
   #self = '';
   /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
@@ -249,6 +250,7 @@ export class ReplicationManager implements Service {
       ...this.#options,
       self: this.#self,
       standbys: this.#standbys,
+      matched: this.#matched,
       log: this.#log,
       onWritten: (own) => this.#onRecord(own),
     });

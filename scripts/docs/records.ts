@@ -1,9 +1,11 @@
 import { z } from 'zod';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
+import { FORMAT } from '../../src/domain/formats.js';
 import { listedMember, memberReport, moveRequest } from '../../src/etcd/stores/coordination-store.js';
 import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
 import { switchoverReport } from '../../src/etcd/stores/history-store.js';
 import { lockHolder } from '../../src/etcd/stores/lock-key.js';
+import { nodeState } from '../../src/etcd/stores/node-registration.js';
 import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
 import { topology } from '../../src/etcd/stores/topology-store.js';
@@ -86,6 +88,14 @@ export const allRecords: readonly RecordEntry[] = [
     record: topology,
   },
   {
+    title: 'A node',
+    where: '/pgcm/nodes/NAME',
+    about:
+      'Each `pgcm supervise` that runs beside PostgreSQL writes this key, with a lease of 10 seconds. The key is for other programs: ' +
+      'pgcm does not read it, and works without it if its etcd role has no right to the key.',
+    record: nodeState,
+  },
+  {
     title: 'Who may be promoted',
     where: '/pgcm/entitlement',
     about:
@@ -136,7 +146,6 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
 - In etcd, each key on this page is prefixed with the value of the option \`etcd-namespace\`.
 - pgcm checks every record that it reads. If a record does not match this description, pgcm ignores the record and
   reports its key.
-- pgcm ignores fields that are not described here, so that later versions of pgcm can add fields.
 - etcd revisions are decimal strings, because they may be larger than 2^53. Durations are in milliseconds, and their field
   names end in \`_ms\`. Timestamps are in RFC 3339 format, and are informational only.
 - Strings and lists that are too long are truncated.
@@ -147,6 +156,35 @@ of this key. The keys below \`/master\` implement the failover lock. pgsql-clust
 
 The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while maintenance mode is on. Its value is the time
 at which you ran \`pgcm maintenance on\`.
+
+The keys below \`/pgcm/cluster/changes/\` are written whenever maintenance mode or a request to move the primary changes.
+Only their revisions matter: they keep a delayed write from undoing a later one.
+
+## Format versions
+
+You upgrade one host at a time, so older and newer builds of pgcm share their data. All stored data has a format version.
+**Data without a version has format 1.** This build reads and writes format ${FORMAT}.
+
+| data | where the version is |
+| --- | --- |
+| a JSON record in etcd | in its field \`format\`, a number. The tables below do not repeat this field. |
+| the record of who may be promoted | the same, but format 1 omits the field, because the first resource agent rejects it |
+| the maintenance key | plain text is format 1. A later format would be JSON with the field \`format\`. |
+| the address of the primary | nowhere: it is always a plain IP address |
+| the files in \`agent-state-dir\` | in the file \`format\` in that folder, as a number |
+
+A release that only adds fields or files keeps the format. It raises the format only if an older build would misread the data.
+
+- **Unknown fields are kept.** When pgcm rewrites a record, it keeps the fields that it does not know, also nested ones.
+  Keys with a lease are the exception: they describe a running process, which writes all their fields itself.
+- **Data of a newer format is never overwritten or deleted,** not even by \`pgcm adopt\` or \`pgcm cleanup\`. The log and
+  \`pgcm status\` name the key, and the host on which you must upgrade pgcm. PostgreSQL keeps running. A host that cannot
+  read the record of who may be promoted promotes no member, and does not change the synchronous standbys.
+- If \`agent-state-dir\` has a newer format, \`pgcm supervise\`, \`pgcm create\` and \`pgcm adopt\` exit with an error. They
+  do not touch PostgreSQL.
+- In every format, the topology has the fields \`system_identifier\` and \`timeline\`. So no build replaces a later
+  topology with an earlier one. An unknown \`role\` or \`sync_state\` counts as \`"unknown"\`. If the topology has a newer
+  format, pgcm still publishes the address of a new primary.
 `;
 
 /** The parts of JSON Schema that the records use. */

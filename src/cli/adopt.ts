@@ -10,6 +10,7 @@ import { readControlFile } from '../postgres/server/control-file.js';
 import { listens } from '../util/listens.js';
 import { LocalPostgres } from '../postgres/client/postgres.js';
 import { seenRecord } from '../postgres/sync/seen-record.js';
+import { requireKnownFormat } from '../util/state-format.js';
 import type { Command } from './context.js';
 import { postgresOptions } from './local-postgres.js';
 import { memberName } from './native.js';
@@ -17,6 +18,7 @@ import { coordinationStore, entitlementStore, openEtcd, postgresTls, topologySto
 
 export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stderr }) => {
   if (config.node === '') throw new PgcmError('usage', 'the name of the node is missing: pgcm adopt NODE');
+  await requireKnownFormat(config['agent-state-dir']);
   const etcd = await openEtcd(config, log);
   const isNative = config['cluster-manager'] === 'native';
   const manager = isNative

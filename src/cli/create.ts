@@ -4,12 +4,14 @@ import { oneLine } from '../domain/one-line.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { disableDebianService } from '../postgres/server/debian-service.js';
 import { PostgresServer } from '../postgres/server/server.js';
+import { requireKnownFormat } from '../util/state-format.js';
 import type { Command } from './context.js';
 import { serverOptions } from './native.js';
 import { coordinationStore, entitlementStore, openEtcd } from './parts.js';
 
 export const run: Command<'create'> = async ({ config, log, signal, stdout, stderr }) => {
   const options = serverOptions(config);
+  await requireKnownFormat(config['agent-state-dir']);
   const etcd = await openEtcd(config, log);
   const local = new LocalRoleReader(options.local, () => undefined);
   const say = (text: string): unknown => stdout.write(`${oneLine(text)}\n`);

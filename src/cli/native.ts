@@ -28,6 +28,7 @@ import { PostgresReplication } from '../postgres/sync/replication.js';
 import { seenRecord, storeSeenRecord } from '../postgres/sync/seen-record.js';
 import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
 import { ifExists } from '../util/if-exists.js';
+import { markFormat, requireKnownFormat } from '../util/state-format.js';
 import { replicationOptions } from './local-postgres.js';
 import { coordinationStore, entitlementStore } from './parts.js';
 import { buildId } from './version.js';
@@ -61,7 +62,9 @@ export async function nativeOptions(
   etcd: Etcd,
   { identity, tls, vitals, log }: NativeAdapters,
 ): Promise<LocalParts> {
+  await requireKnownFormat(config['agent-state-dir']);
   const self = await thisMember(config);
+  await markFormat(config['agent-state-dir']);
   const options = serverOptions(config);
   const stateDirectory = config['agent-state-dir'];
   const local = replicationOptions(config, tls);

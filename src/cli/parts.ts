@@ -102,8 +102,13 @@ export function entitlementStore(etcd: Etcd, config: FollowConfig, log: Log): Et
   return new EtcdEntitlementStore(etcd, followOptions(config), log);
 }
 
-export function coordinationStore(etcd: Etcd, config: FollowConfig, log: Log): EtcdCoordinationStore {
-  return new EtcdCoordinationStore(etcd, followOptions(config), log);
+export function coordinationStore(
+  etcd: Etcd,
+  config: Partial<Pick<Config, 'etcd-postgres-master-key'>> & FollowConfig,
+  log: Log,
+): EtcdCoordinationStore {
+  const options = { masterKey: config['etcd-postgres-master-key'], ...followOptions(config) };
+  return new EtcdCoordinationStore(etcd, options, log);
 }
 
 export function bouncersOf(

@@ -9,6 +9,7 @@ import type { Etcd } from '../etcd/client/client.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { managerLog } from '../domain/log.js';
 import { EtcdLockView, EtcdMandateCheck } from '../etcd/stores/lock-view.js';
+import { nodeRegistration } from '../etcd/stores/node-registration.js';
 import { nodeApi } from '../grpc/client.js';
 import type { ApiAccess } from '../grpc/access.js';
 import { apiServer } from '../grpc/server.js';
@@ -118,8 +119,15 @@ async function besidePostgres(opened: Opened): Promise<number> {
     version: await version(signal),
     certificates: certificatesOf(opened),
   });
+  const registration = nodeRegistration(etcd, {
+    localName: (on) => common.manager.localName(on),
+    addressOf: (member) => daemon.cluster.known(member),
+    bindAddress: config['bind-address'],
+    version: await version(signal),
+    log,
+  });
   try {
-    return await serve(opened, daemon, http);
+    return await serve(opened, { node: daemon.node, services: [...daemon.services, registration] }, http);
   } finally {
     proxy.close();
     postgres.close();

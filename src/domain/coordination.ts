@@ -75,6 +75,8 @@ export interface Coordination {
   readonly moves: readonly MoveRequest[];
   /** Whether maintenance mode is on: an administrator has suspended all automatic actions. */
   readonly maintenance: boolean;
+  /** One message for each key that has a newer format than this build knows. Absent if there is none. */
+  readonly newer?: readonly string[];
 }
 
 /** Stores the member list, the members' reports, the switchover requests and the maintenance flag in etcd. */
@@ -87,14 +89,14 @@ export interface CoordinationStore {
 
   /**
    * Adds a member to the list, or updates its entry. @throws PgcmError `conflict` if another host already uses this
-   * member name
+   * member name, or if the member is new and would share its replication slot with another member
    */
   list(member: ListedMember, signal: AbortSignal): Promise<void>;
 
   /** Removes a member from the list. @returns whether the member was on the list */
   unlist(name: string, signal: AbortSignal): Promise<boolean>;
 
-  /** Asks the member `move.to` to become the primary. This call is idempotent. */
+  /** Asks the member `move.to` to become the primary. This call is idempotent. A withdrawn request never comes back. */
   requestMove(move: MoveRequest, signal: AbortSignal): Promise<void>;
 
   /**

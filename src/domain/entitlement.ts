@@ -72,7 +72,8 @@ export function whyOlder(
 export type EntitlementReading =
   | { readonly kind: 'record'; readonly record: Entitlement; readonly revision: Revision }
   | { readonly kind: 'missing'; readonly revision: Revision }
-  | { readonly kind: 'bad'; readonly why: string; readonly revision: Revision };
+  /** `isNewer` means that the record is not damaged: a later release wrote it in a format that this build cannot read. */
+  | { readonly kind: 'bad'; readonly why: string; readonly revision: Revision; readonly isNewer?: true };
 
 /** @throws PgcmError `conflict` if there is no valid record */
 export function requireRecord(reading: EntitlementReading): Extract<EntitlementReading, { kind: 'record' }> {
@@ -102,8 +103,9 @@ export interface EntitlementStore {
   /**
    * Writes the record if it still has the expected revision. Pass 0n if no record is expected to exist.
    * `request` is the id of a request to move the primary. If that request was withdrawn, the write is refused.
-   * @throws PgcmError with the code `unavailable` or `aborted`. In both cases, the write was not applied and never will
-   * be.
+   * Keeps the fields of the stored record that this build does not know.
+   * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `unsupported` (the stored record has a
+   * newer format). In all these cases, etcd will not apply the write later.
    */
   write(
     record: Entitlement,

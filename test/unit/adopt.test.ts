@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { adopt, type AdoptOptions } from '../../src/node/adopt/adopt.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
-import { hasCode } from '../../src/domain/errors.js';
+import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeManager, member } from '../fakes/manager.js';
 import { topologyOf } from '../fakes/topologies.js';
@@ -55,6 +55,17 @@ describe('pgcm adopt', () => {
       adopt({ ...options, ...change }, never),
       (error) => hasCode(error, 'refused') && why.test(error.message),
     );
+
+  it('leaves an entitlement record or a topology of a newer format alone', async () => {
+    const why = 'format 2: upgrade';
+    const read = () => Promise.resolve({ kind: 'bad', why, revision: 0n, isNewer: true } as const);
+    await refuses({ store: { read, adopt: (record, expected) => store.adopt(record, expected) } }, /upgrade/);
+    await refuses(
+      { topologies: { read: () => Promise.reject(new PgcmError('unsupported', why)) } },
+      /upgrade/,
+    );
+    assert.deepEqual(store.written, []);
+  });
 
   it('writes a record that lists only NODE and supersedes all earlier records', async () => {
     await adopt(options, never);

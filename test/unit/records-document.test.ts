@@ -43,7 +43,10 @@ describe('docs/records.md, which describes the JSON documents of pgcm', () => {
       either: z.enum(['up', 'lost']),
     });
     const text = recordsDocument([{ title: 'T', where: '/t', about: 'About.', record: { schema } }]);
-    const rows = text.slice(text.indexOf('| --- |')).split('\n').slice(1);
+    const rows = text
+      .slice(text.lastIndexOf('\n| --- |') + 1)
+      .split('\n')
+      .slice(1);
     assert.deepEqual(rows, [
       '| `kinds` | object | K. |',
       '| `kinds.kind` | `"a"` | A. |',

@@ -35,6 +35,7 @@ import type { PromotionOptions } from './promotion.js';
 import { SettingsKeeper } from './settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './shared.js';
 import { viewOf } from './topology.js';
+import { withUnusableRecords } from './unusable-record.js';
 
 export interface NativeOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -249,15 +250,17 @@ export class Native implements ClusterManager {
       const obstacle = withoutEtcd(await this.#options.silentEtcdMembers(signal));
       return { topology: this.#view(false).topology, obstacles: [obstacle], moves: [] };
     }
-    const [{ topology }, { maintenance, moves }] = await Promise.all([
+    const [{ topology }, coordination] = await Promise.all([
       this.look(signal),
       this.#options.coordination.read(signal),
     ]);
-    return {
+    const { maintenance, moves } = coordination;
+    const inspection = {
       topology,
       obstacles: maintenance ? [MAINTENANCE] : [],
       moves: moves.map(({ id }) => id),
     };
+    return withUnusableRecords(inspection, this.#shared, coordination);
   }
 
   async switchover(to: string, id: string, signal: AbortSignal): Promise<void> {

@@ -163,6 +163,7 @@ export class Observer {
 
   #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {
     const { shared, member } = this.#options;
+    if (shared.record?.kind === 'bad' && shared.record.isNewer === true) return shared.record.why;
     if (record === 'untrusted') {
       return `${shared.whyUntrusted ?? 'etcd has no record'}. On the member whose data you want to keep, run: pgcm adopt NAME`;
     }

@@ -1,8 +1,10 @@
 import * as grpc from '@grpc/grpc-js';
+import { describeError } from '../../domain/errors.js';
 import { tidyGrpcError } from '../../util/grpc-error.js';
 
 export type FailureKind =
   | 'not-sent' // there was no connection: etcd has not received the request
+  | 'dropped' // etcd has discarded the write, for example while its leader changes: a retry may work soon
   | 'no-answer' // the connection broke, or etcd gave up: the request may have been executed
   | 'timed-out' // no answer in time: the request may have been executed
   | 'aborted' // the caller aborted the call: the request may have been executed
@@ -39,6 +41,21 @@ const NOT_SENT = /^(No connection established|Channel closed before call started
  */
 const LEARNER = /not supported for learner/;
 
+/** etcd gives this answer before it has appended the write to its log, so the write can never be applied. */
+const DROPPED = /raft proposal dropped/;
+
+const NO_SPACE = /database space exceeded/;
+
+/** Whether etcd has refused a write because it has reached its space quota. Reads and deletions still work. */
+export function isFull(error: unknown): boolean {
+  return NO_SPACE.test(describeError(error));
+}
+
+/** Whether etcd has refused a call because the user lacks a right. */
+export function isDenied(error: unknown): boolean {
+  return describeError(error).includes('etcdserver: permission denied');
+}
+
 /** Converts a gRPC error to a MemberFailure. */
 export function memberFailure(url: string, error: unknown): MemberFailure {
   if (error instanceof MemberFailure) return error;
@@ -53,6 +70,7 @@ export function memberFailure(url: string, error: unknown): MemberFailure {
 function kindOf({ code, details }: grpc.ServiceError): FailureKind {
   if (BAD_TOKEN.test(details)) return 'bad-token';
   if (LEARNER.test(details)) return 'not-sent';
+  if (DROPPED.test(details)) return 'dropped';
   switch (code) {
     case grpc.status.UNAVAILABLE:
       return NOT_SENT.test(details) ? 'not-sent' : 'no-answer';
@@ -84,6 +102,11 @@ function explain(details: string): string {
   return (
     tidyGrpcError(details)
       .replace(/^Channel closed before call started$/, 'pgcm stopped the attempt to connect')
+      .replace(
+        NO_SPACE,
+        '$& (etcd is full, and accepts no writes while its alarm NOSPACE is on. Free space with etcdctl compact and ' +
+          'etcdctl defrag, or raise its quota. Then run: etcdctl alarm disarm)',
+      )
       // etcd-endpoints defaults to 127.0.0.1. If nothing listens there, the option was probably never set.
       .replace(
         /ECONNREFUSED (127\.0\.0\.1|\[?::1\]?):\d+$/,

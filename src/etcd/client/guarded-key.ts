@@ -11,6 +11,9 @@ export interface GuardedWrite {
   readonly also?: readonly Operation[];
 }
 
+/** Throws if the current value of a key must not be overwritten or deleted. */
+export type Check = (kv: KeyValue | undefined) => void;
+
 export type GuardedOutcome =
   | { readonly kind: 'done'; readonly revision: Revision }
   /** A condition in `guard` was not true. */
@@ -34,7 +37,10 @@ export class GuardedKey {
   /** The revision of the last known change. It is 0n if the key does not exist, and undefined before the first read. */
   #known: Revision | undefined;
 
-  constructor(etcd: Etcd, key: string) {
+  readonly #check: Check;
+
+  constructor(etcd: Etcd, key: string, check: Check = () => undefined) {
+    this.#check = check;
     this.#etcd = etcd;
     this.key = key;
   }
@@ -46,6 +52,9 @@ export class GuardedKey {
 
   async read(signal: AbortSignal): Promise<KeyValue | undefined> {
     const { kv } = await this.#etcd.get(this.key, signal);
+    // If the check throws, the next write must read the key again, and so repeats the check.
+    this.#known = undefined;
+    this.#check(kv);
     this.#known = kv?.modRevision ?? 0n;
     return kv;
   }

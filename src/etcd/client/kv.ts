@@ -21,7 +21,9 @@ export type Compare =
   /** To require that the key does not exist, pass `0n` as the revision. */
   | { readonly key: string; readonly modRevision: Revision }
   | { readonly key: string; readonly createRevision: Revision }
-  | { readonly key: string; readonly exists: true };
+  | { readonly key: string; readonly exists: true }
+  /** True if no key with the prefix `key` was written after this revision. Deleted keys do not count. */
+  | { readonly key: string; readonly noneWrittenAfter: Revision };
 
 export type Operation =
   | { readonly put: string; readonly value: string | Buffer; readonly lease?: bigint }
@@ -63,6 +65,10 @@ export class Keyspace {
   #compare(compare: Compare): ICompare {
     const key = this.#key(compare.key);
     if ('exists' in compare) return { key, target: 'Create', result: 'Greater', create_revision: '0' };
+    if ('noneWrittenAfter' in compare) {
+      const limit = (compare.noneWrittenAfter + 1n).toString();
+      return { key, range_end: endOfPrefix(key), target: 'Mod', result: 'Less', mod_revision: limit };
+    }
     return 'modRevision' in compare
       ? { key, target: 'Mod', result: 'Equal', mod_revision: compare.modRevision.toString() }
       : { key, target: 'Create', result: 'Equal', create_revision: compare.createRevision.toString() };

@@ -166,8 +166,12 @@ export class Members {
       } catch (error) {
         if (!(error instanceof MemberFailure)) throw error;
         this.#answeredAt = -Infinity;
-        if (error.kind !== 'not-sent' || monotonic() >= end) throw this.#writeError(what, signal, error);
-        // The call was not sent, so it is safe to try another member.
+        // It is safe to send the call again if etcd has not received it, or has discarded it.
+        const again =
+          error.kind === 'dropped'
+            ? monotonic() + 2 * ROUND_PAUSE < end && (await sleep(ROUND_PAUSE, signal)) === 'elapsed'
+            : error.kind === 'not-sent' && monotonic() < end;
+        if (!again) throw this.#writeError(what, signal, error);
       }
     }
   }
@@ -213,7 +217,7 @@ export class Members {
       // If a member was reached, but could not execute the call, etcd is probably electing a leader. That takes a
       // moment, so try again.
       const passing = outcome.failures.every(({ kind }) => kind !== 'refused' && kind !== 'aborted');
-      const reached = outcome.failures.some(({ kind }) => kind === 'no-answer');
+      const reached = outcome.failures.some(({ kind }) => kind === 'no-answer' || kind === 'dropped');
       const again = passing && reached && monotonic() + ROUND_PAUSE < end;
       if (!again || (await sleep(ROUND_PAUSE, signal)) === 'aborted') {
         throw this.#readError(what, signal, outcome.failures);
@@ -313,6 +317,7 @@ export class Members {
       case 'refused':
       case 'bad-token':
       case 'not-sent':
+      case 'dropped':
         return new PgcmError('unavailable', `${tried}: ${failure.message}`, { cause: failure.cause });
       case 'no-answer':
       case 'timed-out':

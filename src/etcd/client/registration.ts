@@ -11,7 +11,7 @@ import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay, retryForever, type Backoff } from '../../util/retry.js';
 import { WakeUp } from '../../util/wake-up.js';
 import type { Etcd } from './client.js';
-import { GuardedKey } from './guarded-key.js';
+import { GuardedKey, type Check } from './guarded-key.js';
 import type { KeyValue, Operation } from './kv.js';
 import { Lease } from './lease.js';
 import { follow } from './watch.js';
@@ -20,7 +20,8 @@ export interface RegistrationOptions<T> {
   readonly key: string;
   readonly serialise: (state: T) => string;
   /** Other keys to write. They are written only once per lease, together with the first write of `key`. */
-  readonly also?: () => readonly Operation[];
+  readonly also?: (signal: AbortSignal) => Promise<readonly Operation[]>;
+  readonly check?: Check;
   /**
    * How long the key stays after this process has died. Must be a multiple of 1000 ms, because etcd counts in seconds.
    */
@@ -58,7 +59,7 @@ export class LeasedRegistration<T> implements Registration<T> {
     this.#etcd = etcd;
     this.#options = options;
     this.#log = log.with({ key: options.key });
-    this.#key = new GuardedKey(etcd, options.key);
+    this.#key = new GuardedKey(etcd, options.key, options.check);
   }
 
   set(state: T): void {
@@ -128,7 +129,7 @@ export class LeasedRegistration<T> implements Registration<T> {
       }
       if (own.isTaken) this.#logTaken();
       try {
-        const also = own.isWritten ? [] : (this.#options.also?.() ?? []);
+        const also = own.isWritten ? [] : ((await this.#options.also?.(signal)) ?? []);
         const put = { value: wanted, lease: lease.id, also };
         const outcome = await this.#key.put(put, signal);
         // The write is a compare-and-swap. 'guarded' means that etcd rejected it, although put() then found the key

@@ -1,5 +1,3 @@
-import { z } from 'zod';
-import { parseAddress } from '../../domain/address.js';
 import type {
   Coordination,
   CoordinationStore,
@@ -7,128 +5,51 @@ import type {
   MemberReport,
   MoveRequest,
 } from '../../domain/coordination.js';
-import { MEMBER_NAME } from '../../domain/entitlement.js';
+import { quote } from '../../domain/address.js';
+import { slotOf } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Registration } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Etcd } from '../client/client.js';
-import type { KeyValue } from '../client/kv.js';
+import { isFull } from '../client/failure.js';
+import type { Compare, KeyValue, Operation } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { count, flag, id, JsonRecord, object, RecordReader, shorten, sparse, text } from './json-record.js';
+import { readMarker } from './change-marker.js';
+import { RecordReader } from './json-record.js';
 import { keys, movesPrefix } from './keys.js';
+import { lockPrefix, ownerOf } from './lock-key.js';
+import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
+import { refuseNewer, whyNewer } from './stored-record.js';
 
-const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
-
-export const listedMember = new JsonRecord<ListedMember>(
-  'entry',
-  4_096,
-  object({
-    name: name('The name of the member.'),
-    host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
-    address: z
-      .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
-      .meta({ description: 'The IP address of the host.' }),
-    port: count('The port of PostgreSQL.'),
-    api: text(300, 'The failover API of the member, as HOST:PORT.'),
-  }),
-);
-
-/** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
-const MAX_REPORT_BYTES = 4_096;
-
-export const memberReport = new JsonRecord<MemberReport>(
-  'report',
-  MAX_REPORT_BYTES,
-  sparse(
-    object({
-      name: name('The name of the member.'),
-      state: text(64, 'The state of PostgreSQL on the member.'),
-      primary_of: count(
-        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
-      ),
-      streams: flag('Whether the member is a standby that receives WAL.'),
-      record: count('The timeline in the newest entitlement record that the member has seen.'),
-      position: z
-        .codec(z.string(), z.bigint(), {
-          decode: (value) => parsePosition(value) ?? 0n,
-          encode: formatPosition,
-        })
-        .meta({
-          description:
-            'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
-        }),
-      asks: count(
-        'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
-      ),
-      answers: count(
-        'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
-      ),
-      doing: text(1_000, 'What the member is doing or waiting for.'),
-      build: text(
-        100,
-        'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
-      ).optional(),
-      unfit: text(
-        1_000,
-        'Why the member could not take over as the primary now. Omitted if it could.',
-      ).optional(),
-      problem: text(
-        1_000,
-        'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
-      ).optional(),
-    }),
-    'build',
-    'unfit',
-    'problem',
-  ),
-);
-
-/** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
-export function serialiseReport(report: MemberReport): string {
-  for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
-    const { doing, unfit, problem } = report;
-    const value = memberReport.serialise({
-      ...report,
-      doing: shorten(doing, max),
-      unfit: unfit && shorten(unfit, max),
-      problem: problem && shorten(problem, max),
-    });
-    if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
-  }
-}
-
-export const moveRequest = new JsonRecord<MoveRequest>(
-  'switchover request',
-  4_096,
-  object({
-    id: id('The id of the switchover.'),
-    from: name('The primary at the time of the request.'),
-    timeline: count('The timeline of that primary.'),
-    to: name('The member that should become the primary.'),
-  }),
-);
+export { listedMember, memberReport, moveRequest, serialiseReport };
 
 const folder = {
   members: `${keys.coordination}members/`,
   reports: `${keys.coordination}reports/`,
   moves: movesPrefix,
   maintenance: `${keys.coordination}maintenance`,
+  movesMarker: `${keys.coordination}changes/moves`,
+  maintenanceMarker: `${keys.coordination}changes/maintenance`,
 } as const;
 
 /** How long etcd keeps the last status report of a dead member. This time does not delay a failover. */
 const REPORT_TTL: Milliseconds = 10_000;
 
+export interface CoordinationStoreOptions extends ReadOptions {
+  /** The option etcd-postgres-master-key. If it is given, a request to move the primary depends on the failover lock. */
+  readonly masterKey?: string | undefined;
+}
+
 export class EtcdCoordinationStore implements CoordinationStore {
   readonly #etcd: Etcd;
-  readonly #options: ReadOptions;
+  readonly #options: CoordinationStoreOptions;
   readonly #log: Log;
 
-  constructor(etcd: Etcd, options: ReadOptions, log: Log) {
+  constructor(etcd: Etcd, options: CoordinationStoreOptions, log: Log) {
     this.#etcd = etcd;
     this.#options = options;
     this.#log = log;
@@ -148,9 +69,11 @@ export class EtcdCoordinationStore implements CoordinationStore {
 
   async list(member: ListedMember, signal: AbortSignal): Promise<void> {
     const key = folder.members + member.name;
-    const value = listedMember.serialise(member);
     for (;;) {
-      const { kv } = await this.#etcd.get(key, signal);
+      const { kvs, revision } = await this.#etcd.getPrefix(folder.members, signal);
+      const kv = kvs.find((one) => one.key === key);
+      // Only a new name is checked. An earlier release may have listed two names that collide.
+      if (kv === undefined) requireOwnSlot(member.name, kvs);
       const known = kv && listedMember.parse(kv.value, key);
       if (known !== undefined && known.host !== member.host) {
         throw new PgcmError(
@@ -160,44 +83,128 @@ export class EtcdCoordinationStore implements CoordinationStore {
             `etcdctl del ${key}`,
         );
       }
-      if (kv?.value.toString() === value) return;
-      const compare = [{ key, modRevision: kv?.modRevision ?? 0n }];
-      if ((await this.#etcd.repeatableTxn({ compare, then: [{ put: key, value }] }, signal)).succeeded)
-        return;
+      if (known !== undefined && listedMember.serialise(known) === listedMember.serialise(member)) return;
+      const compare: readonly Compare[] = [
+        { key, modRevision: kv?.modRevision ?? 0n },
+        { key: folder.members, noneWrittenAfter: revision },
+      ];
+      const then = [{ put: key, value: listedMember.stored(member, kv) }];
+      if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
     }
   }
 
   async unlist(member: string, signal: AbortSignal): Promise<boolean> {
-    return (await this.#delete([folder.members + member], signal)).length > 0;
+    const key = folder.members + member;
+    for (let wasListed = false; ; wasListed = true) {
+      const { kv } = await this.#etcd.get(key, signal);
+      if (kv === undefined) return wasListed;
+      refuseNewer(kv);
+      const txn = { compare: [{ key, modRevision: kv.modRevision }], then: [{ delete: key }] };
+      if ((await this.#etcd.repeatableTxn(txn, signal)).succeeded) return true;
+    }
   }
 
   async requestMove(move: MoveRequest, signal: AbortSignal): Promise<void> {
-    const put = { put: folder.moves + move.id, value: moveRequest.serialise(move) };
-    await this.#etcd.repeatableTxn({ compare: [], then: [put] }, signal);
+    const key = folder.moves + move.id;
+    const [marker, lock] = await Promise.all([
+      readMarker(this.#etcd, folder.movesMarker, signal),
+      this.#whileLocked(signal),
+    ]);
+    const compare = [marker.unchanged, ...lock, { key, modRevision: 0n }];
+    const then = [{ put: key, value: moveRequest.stored(move) }, marker.write];
+    if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
+    // An earlier attempt or an earlier call may have stored the request.
+    const { kv } = await this.#etcd.get(key, signal);
+    if (
+      kv !== undefined &&
+      moveRequest.serialise(moveRequest.parse(kv.value, key)) === moveRequest.serialise(move)
+    )
+      return;
+    const why =
+      kv === undefined
+        ? 'meanwhile, a request was made or withdrawn, or the failover lock was released'
+        : 'this switchover has already requested another move';
+    throw new PgcmError(
+      'conflict',
+      `${this.#etcd.name}: the request to move the primary to ${move.to} was not stored, because ${why}. To see the state of the cluster, run: pgcm status`,
+    );
   }
 
   async withdrawMoves(switchover: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
-    const { kvs } = await this.#etcd.getPrefix(folder.moves, signal);
-    const all = kvs.map(({ key }) => key);
-    const wanted = switchover === undefined ? all : all.filter((key) => key === folder.moves + switchover);
-    return (await this.#delete(wanted, signal)).map((key) => key.slice(folder.moves.length));
+    const withdrawn = new Set<string>();
+    for (;;) {
+      // Read the marker first. A request that arrives after the second read has then changed the marker.
+      const marker = await readMarker(this.#etcd, folder.movesMarker, signal);
+      const { kvs } = await this.#etcd.getPrefix(folder.moves, signal);
+      const wanted = kvs.filter(({ key }) => switchover === undefined || key === folder.moves + switchover);
+      const known = wanted.filter((kv) => whyNewer(kv) === undefined);
+      for (const { key } of known) withdrawn.add(key.slice(folder.moves.length));
+      // Write the marker even if there is no request, because one may still be on its way to etcd.
+      const deletions = known.map(({ key }) => ({ delete: key }));
+      if (!(await this.#delete(marker.unchanged, deletions, marker.write, signal))) continue;
+      wanted.forEach(refuseNewer);
+      return [...withdrawn];
+    }
   }
 
   async setMaintenance(on: boolean, signal: AbortSignal): Promise<void> {
     const key = folder.maintenance;
-    const change = on ? { put: key, value: new Date().toISOString() } : { delete: key };
-    await this.#etcd.repeatableTxn({ compare: [], then: [change] }, signal);
+    for (let isRetry = false; ; isRetry = true) {
+      const { unchanged, write } = await readMarker(this.#etcd, folder.maintenanceMarker, signal);
+      const { kv } = await this.#etcd.get(key, signal);
+      if (isRetry && on === (kv !== undefined)) return;
+      refuseNewer(kv);
+      const put = { compare: [unchanged], then: [{ put: key, value: new Date().toISOString() }, write] };
+      const isDone = on
+        ? (await this.#etcd.repeatableTxn(put, signal)).succeeded
+        : await this.#delete(unchanged, [{ delete: key }], write, signal);
+      if (isDone) return;
+    }
   }
 
-  /** Deletes the keys. @returns the keys that existed before the deletion */
-  async #delete(found: readonly string[], signal: AbortSignal): Promise<readonly string[]> {
-    const kvs = await Promise.all(found.map((key) => this.#etcd.get(key, signal)));
-    const existing = kvs.flatMap(({ kv }) => (kv === undefined ? [] : [kv.key]));
-    if (existing.length > 0) {
-      await this.#etcd.repeatableTxn({ compare: [], then: existing.map((key) => ({ delete: key })) }, signal);
-    }
-    return existing;
+  /** The condition that the failover lock still has its current holder. Empty if nobody holds the lock. */
+  async #whileLocked(signal: AbortSignal): Promise<readonly Compare[]> {
+    const { masterKey } = this.#options;
+    if (masterKey === undefined) return [];
+    const owner = ownerOf((await this.#etcd.getPrefix(lockPrefix(masterKey), signal)).kvs);
+    return owner === undefined ? [] : [{ key: owner.key, createRevision: owner.createRevision }];
   }
+
+  /**
+   * Deletes keys and writes their marker. If etcd is full, only deletes the keys, because that still works.
+   * @returns whether the condition was true
+   */
+  async #delete(
+    condition: Compare,
+    deletions: readonly Operation[],
+    marker: Operation,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const apply = async (then: readonly Operation[]): Promise<boolean> =>
+      (await this.#etcd.repeatableTxn({ compare: [condition], then }, signal)).succeeded;
+    try {
+      return await apply([...deletions, marker]);
+    } catch (error) {
+      if (!isFull(error)) throw error;
+      return deletions.length === 0 || (await apply(deletions));
+    }
+  }
+}
+
+/**
+ * Two members with the same replication slot cannot both stream. This also covers names that differ only in case,
+ * which PostgreSQL confuses in synchronous_standby_names.
+ * @throws PgcmError `conflict` if a listed member has the slot of the member `name`
+ */
+function requireOwnSlot(name: string, listed: readonly KeyValue[]): void {
+  const slot = slotOf(name);
+  const other = listed.map(({ key }) => key.slice(folder.members.length)).find((one) => slotOf(one) === slot);
+  if (other === undefined) return;
+  throw new PgcmError(
+    'conflict',
+    `${name} cannot join the cluster, because its name is too similar to that of the member ${quote(other)}: both would use ` +
+      `the replication slot ${slot}. Set another member-name on ${name}, and restart pgcm supervise`,
+  );
 }
 
 /** Writes this member's status report to etcd. The report disappears some seconds after this process has died. */
@@ -211,6 +218,7 @@ export function memberRegistration(
     key: folder.reports + member,
     serialise: (report: MemberReport) => serialiseReport({ ...report, build }),
     ttl: REPORT_TTL,
+    check: refuseNewer,
   };
   return new LeasedRegistration<MemberReport>(etcd, options, log);
 }
@@ -227,12 +235,14 @@ class Reader {
   }
 
   read(kvs: readonly KeyValue[]): Coordination {
-    return {
+    const found = {
       members: this.#values(this.#members, folder.members, kvs),
       reports: this.#values(this.#reports, folder.reports, kvs),
       moves: this.#values(this.#moves, folder.moves, kvs),
       maintenance: kvs.some(({ key }) => key === folder.maintenance),
     };
+    const newer = kvs.flatMap((kv) => whyNewer(kv)?.message ?? []);
+    return newer.length === 0 ? found : { ...found, newer };
   }
 
   #values<T>(reader: RecordReader<T>, prefix: string, kvs: readonly KeyValue[]): readonly T[] {

@@ -14,7 +14,8 @@ import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import type { Etcd } from '../client/client.js';
 import type { Compare, KeyValue, Operation } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { count, decimal, JsonRecord } from './json-record.js';
+import { count, decimal } from './json-record.js';
+import { refuseNewer, StoredRecord } from './stored-record.js';
 import { keys, movesPrefix } from './keys.js';
 
 const timeline = (description: string): z.ZodNumber =>
@@ -40,7 +41,12 @@ const json = z.object({
   highest: timeline('The highest timeline that was ever reserved for a promotion.'),
 });
 
-export const entitlement = new JsonRecord(
+/** The first resource agent accepts no further field in this record, so format 1 is stated by omitting `format`. */
+class EntitlementRecord extends StoredRecord<Entitlement> {
+  protected override readonly version = {};
+}
+
+export const entitlement = new EntitlementRecord(
   'record of who may be promoted',
   64_000,
   z.codec(json, z.custom<Entitlement>(), {
@@ -73,6 +79,8 @@ export class EtcdEntitlementStore implements EntitlementStore {
   readonly #etcd: Etcd;
   readonly #options: ReadOptions;
   readonly #log: Log;
+  /** The newest known value. A write needs the value that it replaces, and a read would delay a promotion. */
+  #known: Pick<KeyValue, 'key' | 'value' | 'modRevision'> | undefined;
 
   constructor(etcd: Etcd, options: ReadOptions, log: Log) {
     this.#etcd = etcd;
@@ -82,6 +90,7 @@ export class EtcdEntitlementStore implements EntitlementStore {
 
   async read(signal: AbortSignal): Promise<EntitlementReading> {
     const { kvs } = await this.#etcd.read({ key: keys.entitlement }, signal, this.#options.getTimeout);
+    this.#known = kvs[0];
     return readingOf(kvs[0]);
   }
 
@@ -95,6 +104,8 @@ export class EtcdEntitlementStore implements EntitlementStore {
         // would ignore the record as stale. So first report the record as missing. The callers then accept the next
         // record, even if its revision is lower.
         if (restored) onReading({ kind: 'missing', revision: 0n });
+        // The watch can lag behind this process's own writes.
+        if (restored || (kvs[0]?.modRevision ?? 0n) > (this.#known?.modRevision ?? 0n)) this.#known = kvs[0];
         const reading = readingOf(kvs[0]);
         if (reading.kind === 'missing' && last?.kind === 'missing') return;
         last = reading;
@@ -116,8 +127,11 @@ export class EtcdEntitlementStore implements EntitlementStore {
     return this.#replace(record, expected, { onlyIf, also: [] }, signal);
   }
 
-  adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome> {
-    return this.#replace(record, expected, { onlyIf: [], also: [{ delete: keys.topology }] }, signal);
+  async adopt(record: Entitlement, expected: Revision, signal: AbortSignal): Promise<EntitlementOutcome> {
+    const { kv } = await this.#etcd.get(keys.topology, signal);
+    refuseNewer(kv);
+    const onlyIf = [{ key: keys.topology, modRevision: kv?.modRevision ?? 0n }];
+    return this.#replace(record, expected, { onlyIf, also: [{ delete: keys.topology }] }, signal);
   }
 
   async #replace(
@@ -126,11 +140,19 @@ export class EtcdEntitlementStore implements EntitlementStore {
     { onlyIf, also }: { readonly onlyIf: readonly Compare[]; readonly also: readonly Operation[] },
     signal: AbortSignal,
   ): Promise<EntitlementOutcome> {
-    const put = { put: keys.entitlement, value: entitlement.serialise(record) };
+    let before = expected === 0n ? undefined : this.#known;
+    if ((before?.modRevision ?? 0n) !== expected) {
+      before = (await this.#etcd.get(keys.entitlement, signal)).kv;
+      if (before?.modRevision !== expected) return { kind: 'refused' };
+    }
+    const value = Buffer.from(entitlement.stored(record, before));
+    const put = { put: keys.entitlement, value };
     const compare = [{ key: keys.entitlement, modRevision: expected }, ...onlyIf];
     try {
       const { succeeded, revision } = await this.#etcd.txn({ compare, then: [put, ...also] }, signal);
-      return succeeded ? { kind: 'made', revision } : { kind: 'refused' };
+      if (!succeeded) return { kind: 'refused' };
+      this.#known = { key: keys.entitlement, value, modRevision: revision };
+      return { kind: 'made', revision };
     } catch (error) {
       if (!hasCode(error, 'in-doubt')) throw error;
       return { kind: 'in-doubt', why: describeError(error) };
@@ -144,6 +166,7 @@ function readingOf(kv: KeyValue | undefined): EntitlementReading {
   try {
     return { kind: 'record', record: entitlement.parse(kv.value, keys.entitlement), revision };
   } catch (error) {
-    return { kind: 'bad', why: describeError(error), revision };
+    const reading = { kind: 'bad', why: describeError(error), revision } as const;
+    return hasCode(error, 'unsupported') ? { ...reading, isNewer: true } : reading;
   }
 }

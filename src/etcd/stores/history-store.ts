@@ -4,19 +4,8 @@ import type { HistoryFeed, HistoryListing, HistoryUpdate, HistoryStore } from '.
 import type { SwitchoverReport } from '../../domain/switchover.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
-import {
-  choice,
-  count,
-  date,
-  duration,
-  flag,
-  id,
-  JsonRecord,
-  list,
-  object,
-  RecordReader,
-  text,
-} from './json-record.js';
+import { choice, count, date, duration, flag, id, list, object, RecordReader, text } from './json-record.js';
+import { StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
 export const finding = object({
@@ -43,7 +32,7 @@ const member = object({
   address: text(64, 'The address that clients connect to.'),
 });
 
-export const switchoverReport = new JsonRecord(
+export const switchoverReport = new StoredRecord(
   'switchover report',
   1_400_000,
   object({
@@ -99,11 +88,13 @@ export class EtcdHistoryStore implements HistoryStore, HistoryFeed {
   }
 
   async add(report: SwitchoverReport, signal: AbortSignal): Promise<void> {
-    const value = switchoverReport.serialise(report);
+    const value = switchoverReport.stored(report);
     const key = `${keys.history}${report.startedAt}-${report.id}`;
     const { kvs } = await this.#etcd.read({ prefix: keys.history, keysOnly: true }, signal);
     const others = newestFirst(kvs).filter((kv) => kv.key !== key);
-    const old = others.slice(MAX_REPORTS - 1, MAX_REPORTS - 1 + MAX_REPORTS);
+    const surplus = others.slice(MAX_REPORTS - 1, MAX_REPORTS - 1 + MAX_REPORTS);
+    const found = await Promise.all(surplus.map((kv) => this.#etcd.get(kv.key, signal)));
+    const old = found.flatMap(({ kv }) => (kv === undefined || whyNewer(kv) !== undefined ? [] : [kv]));
     await this.#etcd.repeatableTxn(
       { compare: [], then: [{ put: key, value }, ...old.map((kv) => ({ delete: kv.key }))] },
       signal,

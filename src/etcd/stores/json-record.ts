@@ -14,13 +14,13 @@ export class JsonRecord<T, Json = unknown> {
   /** The name of this record in error messages, for example `pause request`. */
   readonly name: string;
   readonly schema: z.ZodType<T, Json>;
-  readonly #maxBytes: number;
+  protected readonly maxBytes: number;
 
   /** @param maxBytes the size limit; `parse` rejects larger values without parsing them */
   constructor(name: string, maxBytes: number, schema: z.ZodType<T, Json>) {
     this.name = name;
     this.schema = schema;
-    this.#maxBytes = maxBytes;
+    this.maxBytes = maxBytes;
   }
 
   /**
@@ -30,8 +30,8 @@ export class JsonRecord<T, Json = unknown> {
   parse(value: Buffer, where: string): T {
     const refuse = (why: string): PgcmError =>
       new PgcmError('invalid-answer', `${quote(where, 200)} is not a valid ${this.name}: ${why}`);
-    if (value.length > this.#maxBytes) {
-      throw refuse(`it has ${value.length} bytes, but only ${this.#maxBytes} are allowed`);
+    if (value.length > this.maxBytes) {
+      throw refuse(`it has ${value.length} bytes, but only ${this.maxBytes} are allowed`);
     }
     let json: unknown;
     try {
@@ -127,6 +127,18 @@ export function choice<const T extends readonly string[]>(
   description: string,
 ): z.ZodType<T[number], T[number]> {
   return z.enum(values).meta({ description });
+}
+
+/** Like `choice`, but a value that a later release has added counts as `unknown`. */
+export function openChoice<const T extends readonly string[]>(
+  values: T,
+  description: string,
+): z.ZodType<T[number] | 'unknown', T[number] | 'unknown'> {
+  const all = [...values, 'unknown'];
+  return z
+    .string()
+    .overwrite((value) => (all.includes(value) ? value : 'unknown'))
+    .meta({ description, enum: all });
 }
 
 /** An RFC 3339 timestamp, for display only. pgcm never calculates with it, because clocks can jump. */

@@ -4,6 +4,7 @@
  */
 export const keys = {
   topology: '/pgcm/topology',
+  nodes: '/pgcm/nodes/',
   proxies: '/pgcm/proxies/',
   proxiesSeen: '/pgcm/proxies-seen/',
   request: '/pgcm/failover/request',

@@ -1,9 +1,11 @@
+import { hostname } from 'node:os';
 import { quote } from '../../domain/address.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { LockHolder } from '../../domain/stores.js';
 import type { LeaseId } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
-import { count, id, JsonRecord, object, text } from './json-record.js';
+import { count, id, object, text } from './json-record.js';
+import { StoredRecord, whyNewer } from './stored-record.js';
 
 /**
  * Returns the etcd key that a process writes to request the failover lock: `<masterKey>/<lease ID in hexadecimal>`. The
@@ -29,7 +31,7 @@ export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
   );
 }
 
-export const lockHolder = new JsonRecord(
+export const lockHolder = new StoredRecord(
   'holder of the failover lock',
   4_096,
   object({
@@ -48,12 +50,16 @@ export function parseHolder(value: Buffer): LockHolder | undefined {
   try {
     return lockHolder.parse(value, 'lock');
   } catch (error) {
-    if (hasCode(error, 'invalid-answer')) return undefined;
+    if (hasCode(error, 'invalid-answer', 'unsupported')) return undefined;
     throw error;
   }
 }
 
-const UNKNOWN_HOLDER = 'an unknown process, probably pgsql-cluster-manager';
+function unknownHolder(owner: KeyValue): string {
+  return whyNewer(owner) === undefined
+    ? 'an unknown process, probably pgsql-cluster-manager'
+    : `a newer pgcm (upgrade pgcm on ${hostname()})`;
+}
 
 /**
  * Describes the lock holder to a caller of the `pgcm supervise` API. Leaves out the switchover's id and the etcd
@@ -61,7 +67,7 @@ const UNKNOWN_HOLDER = 'an unknown process, probably pgsql-cluster-manager';
  */
 export function describeHolder(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
-  if (holder === undefined) return UNKNOWN_HOLDER;
+  if (holder === undefined) return unknownHolder(owner);
   return `a switchover on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
 }
 
@@ -73,7 +79,7 @@ export function describeOwner(owner: KeyValue): string {
   const holder = parseHolder(owner.value);
   const who =
     holder === undefined
-      ? UNKNOWN_HOLDER
+      ? unknownHolder(owner)
       : `switchover ${quote(holder.id)} on host ${quote(holder.host)}, pid ${holder.pid}, since ${quote(holder.since)}`;
   return `${who} (key ${quote(owner.key)}, created at revision ${owner.createRevision}, lease ${owner.lease.toString(16)})`;
 }

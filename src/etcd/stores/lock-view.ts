@@ -8,6 +8,7 @@ import { abortError, sleep } from '../../util/deadline.js';
 import type { Etcd, LeaseId } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
 import { describeHolder, lockPrefix, ownerOf, parseHolder } from './lock-key.js';
+import { refuseNewer, whyNewer } from './stored-record.js';
 
 const LEASE_POLL_INTERVAL: Milliseconds = 250;
 
@@ -42,6 +43,7 @@ export class EtcdLockView implements LockView {
   async removeDead(lock: FoundLock, signal: AbortSignal): Promise<'removed' | 'gone' | 'alive'> {
     const kv = await this.#find(lock, signal);
     if (kv === undefined) return 'gone';
+    refuseNewer(kv);
     const lease = kv.lease === 0n ? 'ended' : await this.#watchLease(kv.lease, signal);
     if (lease === 'renewed') return 'alive';
     // The key has no lease, or its lease is no longer being renewed, so delete the key. If the lease has expired in the
@@ -127,7 +129,7 @@ function refusalOf(whom: OnBehalfOf, owner: KeyValue | undefined): string | unde
       ? undefined
       : 'the request comes from a switchover, but no switchover holds the failover lock';
   }
-  if (parseHolder(owner.value) === undefined) return undefined;
+  if (parseHolder(owner.value) === undefined && whyNewer(owner) === undefined) return undefined;
   return `the failover lock is held by ${describeHolder(owner)}, and the request does not come from that switchover`;
 }
 

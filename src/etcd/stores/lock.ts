@@ -62,7 +62,7 @@ export class EtcdFailoverLock implements FailoverLock {
     await this.#etcd.repeatableTxn(
       {
         compare: [{ key, createRevision: 0n }],
-        then: [{ put: key, value: lockHolder.serialise(holder), lease: lease.id }],
+        then: [{ put: key, value: lockHolder.stored(holder), lease: lease.id }],
       },
       signal,
     );

@@ -9,12 +9,13 @@ import type { Etcd } from '../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../client/guarded-key.js';
 import type { Compare } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { choice, duration, id, JsonRecord, object, revision } from './json-record.js';
+import { choice, duration, id, object, revision } from './json-record.js';
+import { refuseNewer, StoredRecord } from './stored-record.js';
 import { keys } from './keys.js';
 import { lockLostError } from './lock-key.js';
 import { EtcdHeldLock } from './lock.js';
 
-export const pauseRequest = new JsonRecord(
+export const pauseRequest = new StoredRecord(
   'pause request',
   4_096,
   object({
@@ -56,7 +57,7 @@ export class EtcdPauseRequests implements PauseRequests {
     this.#etcd = etcd;
     this.#options = options;
     this.#log = log.with({ key: keys.request });
-    this.#guarded = new GuardedKey(etcd, keys.request);
+    this.#guarded = new GuardedKey(etcd, keys.request, refuseNewer);
   }
 
   async read(signal: AbortSignal): Promise<PauseRequest | undefined> {
@@ -81,7 +82,7 @@ export class EtcdPauseRequests implements PauseRequests {
 
   async write(request: PauseRequest, held: HeldLock, signal: AbortSignal): Promise<Revision> {
     const lock = ownLock(held);
-    const value = pauseRequest.serialise(request);
+    const value = pauseRequest.stored(request);
     const { revision: written } = await this.#withLock(lock, signal, (guard) =>
       this.#guarded.put({ value, lease: lock.lease, guard }, signal),
     );
@@ -118,11 +119,7 @@ export class EtcdPauseRequests implements PauseRequests {
     try {
       return pauseRequest.parse(value, keys.request);
     } catch (error) {
-      this.#log.warn(
-        events.badValue,
-        { error: describeError(error) },
-        'pgcm ignores this invalid pause request',
-      );
+      this.#log.warn(events.badValue, { error: describeError(error) }, 'pgcm ignores this pause request');
       return undefined;
     }
   }

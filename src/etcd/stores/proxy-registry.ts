@@ -8,22 +8,12 @@ import type { ProxyState, SeenProxy } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Etcd } from '../client/client.js';
+import { isDenied } from '../client/failure.js';
 import type { KeyValue } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import {
-  count,
-  date,
-  duration,
-  id,
-  ID,
-  JsonRecord,
-  list,
-  object,
-  RecordReader,
-  revision,
-  text,
-} from './json-record.js';
+import { count, date, duration, id, ID, list, object, RecordReader, revision, text } from './json-record.js';
+import { refuseNewer, StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
 const kind = <const K extends string>(value: K, description: string): z.ZodLiteral<K> =>
@@ -62,7 +52,7 @@ const hold = z
       'Whether clients wait because the primary is lost. Older versions of pgcm do not write this field.',
   });
 
-export const proxyState = new JsonRecord(
+export const proxyState = new StoredRecord(
   'proxy state',
   1_000_000,
   object({
@@ -107,7 +97,7 @@ export const proxyState = new JsonRecord(
   }),
 );
 
-export const seenProxy = new JsonRecord(
+export const seenProxy = new StoredRecord(
   'record of a registered proxy',
   4_096,
   object({
@@ -165,6 +155,7 @@ export class EtcdProxyRegistry implements ProxyRegistry {
     const key = keys.proxiesSeen + proxy;
     const { kv } = await this.#etcd.get(key, signal);
     if (kv === undefined) return false;
+    refuseNewer(kv);
     // Do not delete the key if the proxy has registered again since we read it.
     const compare = [{ key, modRevision: kv.modRevision }];
     await this.#etcd.repeatableTxn({ compare, then: [{ delete: key }] }, signal);
@@ -204,13 +195,20 @@ export function proxyRegistration(
     etcd,
     {
       key: keys.proxies + proxy,
-      serialise: (state) => proxyState.serialise(state),
-      also: () => [
-        {
-          put: keys.proxiesSeen + proxy,
-          value: seenProxy.serialise({ id: proxy, host, since: new Date().toISOString() }),
-        },
-      ],
+      serialise: (state) => proxyState.stored(state),
+      check: refuseNewer,
+      also: async (signal) => {
+        const key = keys.proxiesSeen + proxy;
+        // Some etcd roles may write this key, but not read it.
+        const { kv } = await etcd.get(key, signal).catch((error: unknown) => {
+          if (isDenied(error)) return { kv: undefined };
+          throw error;
+        });
+        if (whyNewer(kv) !== undefined) return [];
+        return [
+          { put: key, value: seenProxy.stored({ id: proxy, host, since: new Date().toISOString() }, kv) },
+        ];
+      },
       ...(ttl === undefined ? {} : { ttl }),
     },
     log,

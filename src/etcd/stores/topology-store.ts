@@ -15,15 +15,16 @@ import {
   decimal,
   duration,
   flag,
-  JsonRecord,
   list,
   object,
+  openChoice,
   sparse,
   text,
 } from './json-record.js';
+import { fieldsOf, StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
-export const topology = new JsonRecord(
+export const topology = new StoredRecord(
   'topology',
   256_000,
   sparse(
@@ -34,9 +35,9 @@ export const topology = new JsonRecord(
         object({
           name: text(256, 'The name of the member in the cluster manager.'),
           address: text(64, 'The address that clients connect to. Empty if unknown.'),
-          role: choice(['primary', 'standby', 'stopped', 'unknown'], 'The role of the member.'),
-          sync_state: choice(
-            ['sync', 'potential', 'async', 'unknown'],
+          role: openChoice(['primary', 'standby', 'stopped'], 'The role of the member.'),
+          sync_state: openChoice(
+            ['sync', 'potential', 'async'],
             'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
           ),
           lag_bytes: count(
@@ -60,6 +61,9 @@ export const topology = new JsonRecord(
   ),
 );
 
+/** The fields that order two topologies. Every format has them, with the same meaning. */
+const order = object({ system_identifier: decimal(''), timeline: count('') });
+
 export interface TopologyStoreOptions extends ReadOptions {
   /** The key that holds the primary's address (option etcd-postgres-master-key), without the etcd-namespace prefix. */
   readonly routeKey: string;
@@ -67,7 +71,9 @@ export interface TopologyStoreOptions extends ReadOptions {
 
 interface Known {
   readonly revision: Revision;
+  /** Undefined if the key is missing, or if this build cannot read it. */
   readonly topology: PublishedTopology | undefined;
+  readonly stored: Pick<KeyValue, 'key' | 'value'> | undefined;
 }
 
 /** Stores the topology (the role, address and lag of each member) in etcd. */
@@ -116,23 +122,51 @@ export class EtcdTopologyStore implements TopologyStore {
     route: RouteChange | undefined,
     signal: AbortSignal,
   ): Promise<TopologyOutcome> {
-    const value = Buffer.from(topology.serialise(next));
     for (let known = this.#known; ; known = undefined) {
       const before = known ?? (await this.#load(signal));
-      const why = refusalToPublish(next, before.topology);
+      const newer = whyNewer(before.stored);
+      const why = refusalOf(next, before) ?? (route === undefined ? newer?.message : undefined);
       // Reread the key before refusing, because the cached topology may be stale. For example, an administrator may
       // have deleted the key to allow this write.
       if (why !== undefined && known !== undefined) continue;
       if (why !== undefined) return { kind: 'refused', why };
+      if (newer !== undefined && route !== undefined) {
+        const outcome = await this.#publishRoute(route, before, signal);
+        if (outcome !== undefined) return outcome;
+        continue;
+      }
+      const value = Buffer.from(topology.stored(next, before.stored));
       const txn = this.#txn(value, before.revision, route);
       const { succeeded, revision } = await this.#etcd.repeatableTxn(txn, signal);
       if (succeeded) {
-        this.#known = { revision, topology: next };
+        this.#known = { revision, topology: next, stored: { key: keys.topology, value } };
         return { kind: 'published', revision };
       }
       const outcome = await this.#afterConflict(value, before, route, signal);
       if (outcome !== undefined) return outcome;
     }
+  }
+
+  /**
+   * Writes only the route. Clients must find a new primary even if the topology has a newer format.
+   * @returns undefined if the write should be tried again
+   */
+  async #publishRoute(
+    route: RouteChange,
+    before: Known,
+    signal: AbortSignal,
+  ): Promise<TopologyOutcome | undefined> {
+    const { routeKey } = this.#options;
+    const compare = [
+      { key: routeKey, modRevision: route.expected },
+      { key: keys.topology, modRevision: before.revision },
+    ];
+    const then = [{ put: routeKey, value: route.address }];
+    const { succeeded, revision } = await this.#etcd.repeatableTxn({ compare, then }, signal);
+    if (succeeded) return { kind: 'published', revision };
+    return ((await this.#get(routeKey, signal))?.modRevision ?? 0n) === route.expected
+      ? undefined
+      : { kind: 'changed' };
   }
 
   #txn(value: Buffer, expected: Revision, route: RouteChange | undefined): Txn {
@@ -185,16 +219,23 @@ export class EtcdTopologyStore implements TopologyStore {
     return (await this.#etcd.read({ key }, signal, this.#options.getTimeout)).kvs[0];
   }
 
-  /** A value that cannot be parsed counts as missing, so that it can be overwritten. */
   #parse(kv: KeyValue | undefined): Known {
-    if (kv === undefined) return { revision: 0n, topology: undefined };
+    if (kv === undefined) return { revision: 0n, topology: undefined, stored: undefined };
     if (this.#known?.revision === kv.modRevision) return this.#known;
+    const found = { revision: kv.modRevision, stored: kv };
     try {
-      return { revision: kv.modRevision, topology: topology.parse(kv.value, keys.topology) };
+      return { ...found, topology: topology.parse(kv.value, keys.topology) };
     } catch (error) {
-      if (!hasCode(error, 'invalid-answer')) throw error;
-      this.#log.warn(events.badValue, { error: describeError(error) }, 'pgcm ignores this invalid topology');
-      return { revision: kv.modRevision, topology: undefined };
+      if (!hasCode(error, 'invalid-answer', 'unsupported')) throw error;
+      this.#log.warn(events.badValue, { error: describeError(error) }, 'pgcm ignores this topology');
+      return { ...found, topology: undefined };
     }
   }
+}
+
+/** Why `next` is too old to be published. A topology that this build cannot read still shows its cluster and timeline. */
+function refusalOf(next: PublishedTopology, { topology: published, stored }: Known): string | undefined {
+  if (published !== undefined || stored === undefined) return refusalToPublish(next, published);
+  const found = order.safeParse(fieldsOf(stored.value));
+  return found.success ? refusalToPublish(next, { ...next, ...found.data }) : undefined;
 }

@@ -7,7 +7,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/entitlement.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { TopologyStore } from '../../domain/stores.js';
 import type { PublishedTopology } from '../../domain/switchover.js';
 
@@ -59,12 +59,16 @@ export async function adopt(options: AdoptOptions, signal: AbortSignal): Promise
     );
   }
   const reading = await store.read(signal);
+  if (reading.kind === 'bad' && reading.isNewer === true) throw refused(reading.why);
   const [own, seen] = [await options.ownData(signal), await options.seen(signal)];
   sayFound(reading, own, seen, say);
   const why = whyNotLost(reading, own, seen);
   if (why !== undefined) throw refused(why);
   await requireOthersDown(options, signal);
-  const topology = await options.topologies.read(signal).catch(() => undefined);
+  const topology = await options.topologies.read(signal).catch((error: unknown) => {
+    if (hasCode(error, 'unsupported')) throw refused(error.message);
+    return undefined;
+  });
   const record = newRecord(node, reading, own, seen, topology);
   if (options.dryRun) {
     say(`without --dry-run, pgcm would write this record: ${describe(record)}`);
@@ -236,7 +240,7 @@ async function write(
       return;
     case 'refused':
       throw refused(
-        'another process has changed the record in etcd since pgcm read it: run pgcm adopt again',
+        'another process has changed the record or the topology in etcd since pgcm read it: run pgcm adopt again',
       );
     case 'in-doubt':
       throw new PgcmError(

@@ -1,0 +1,98 @@
+import { z } from 'zod';
+import { parseAddress } from '../../domain/address.js';
+import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coordination.js';
+import { MEMBER_NAME } from '../../domain/entitlement.js';
+import { formatPosition, parsePosition } from '../../domain/wal-position.js';
+import { count, flag, id, object, shorten, sparse, text } from './json-record.js';
+import { StoredRecord } from './stored-record.js';
+
+const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
+
+export const listedMember = new StoredRecord<ListedMember>(
+  'entry',
+  4_096,
+  object({
+    name: name('The name of the member.'),
+    host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
+    address: z
+      .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
+      .meta({ description: 'The IP address of the host.' }),
+    port: count('The port of PostgreSQL.'),
+    api: text(300, 'The failover API of the member, as HOST:PORT.'),
+  }),
+);
+
+/** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
+const MAX_REPORT_BYTES = 4_096;
+
+export const memberReport = new StoredRecord<MemberReport>(
+  'report',
+  MAX_REPORT_BYTES,
+  sparse(
+    object({
+      name: name('The name of the member.'),
+      state: text(64, 'The state of PostgreSQL on the member.'),
+      primary_of: count(
+        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
+      ),
+      streams: flag('Whether the member is a standby that receives WAL.'),
+      record: count('The timeline in the newest entitlement record that the member has seen.'),
+      position: z
+        .codec(z.string(), z.bigint(), {
+          decode: (value) => parsePosition(value) ?? 0n,
+          encode: formatPosition,
+        })
+        .meta({
+          description:
+            'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+        }),
+      asks: count(
+        'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
+      ),
+      answers: count(
+        'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
+      ),
+      doing: text(1_000, 'What the member is doing or waiting for.'),
+      build: text(
+        100,
+        'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
+      ).optional(),
+      unfit: text(
+        1_000,
+        'Why the member could not take over as the primary now. Omitted if it could.',
+      ).optional(),
+      problem: text(
+        1_000,
+        'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
+      ).optional(),
+    }),
+    'build',
+    'unfit',
+    'problem',
+  ),
+);
+
+/** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
+export function serialiseReport(report: MemberReport): string {
+  for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
+    const { doing, unfit, problem } = report;
+    const value = memberReport.stored({
+      ...report,
+      doing: shorten(doing, max),
+      unfit: unfit && shorten(unfit, max),
+      problem: problem && shorten(problem, max),
+    });
+    if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
+  }
+}
+
+export const moveRequest = new StoredRecord<MoveRequest>(
+  'switchover request',
+  4_096,
+  object({
+    id: id('The id of the switchover.'),
+    from: name('The primary at the time of the request.'),
+    timeline: count('The timeline of that primary.'),
+    to: name('The member that should become the primary.'),
+  }),
+);

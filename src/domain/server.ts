@@ -50,8 +50,11 @@ export type Comparison =
    * - The primary has removed WAL that this member still needs. Only `copy` helps, so `needsCopy` is set.
    */
   | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
-  /** pgcm could not compare the data, for example because the primary did not answer. */
-  | { readonly kind: 'unknown'; readonly why: string };
+  /**
+   * pgcm could not compare the data, for example because the primary did not answer. `lacksWalAfter` is set if the
+   * primary has removed the WAL after this position, but this member may still find it in the archive.
+   */
+  | { readonly kind: 'unknown'; readonly why: string; readonly lacksWalAfter?: bigint };
 
 /**
  * What a PostgreSQL that accepts no connections is doing.

@@ -1,4 +1,3 @@
-import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
@@ -15,10 +14,10 @@ describe('a member that was down for longer than its replication slot lasts', ()
   });
   after(() => cluster.remove());
 
-  it('comes back by itself', async () => {
+  async function comesBack(): Promise<void> {
     const [primary, standby] = [cluster.member('pg01'), cluster.member('pg02')];
     await standby.crash();
-    await primary.ask('CREATE TABLE t (n int)');
+    await primary.ask('CREATE TABLE IF NOT EXISTS t (n int)');
     const needed = String(await primary.ask('SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots'));
     for (const name of ['max_slot_wal_keep_size', 'wal_keep_size'])
       await primary.ask(`ALTER SYSTEM SET ${name} = 0`);
@@ -32,9 +31,18 @@ describe('a member that was down for longer than its replication slot lasts', ()
     await primary.ask('ALTER SYSTEM RESET max_slot_wal_keep_size');
     await primary.ask('SELECT pg_reload_conf()');
 
-    standby.start();
-    await cluster.isComplete();
     const count = 'SELECT count(*)::int FROM t';
-    assert.equal(await standby.ask(count), await primary.ask(count));
+    const rows = await primary.ask(count);
+    standby.start();
+    const hasAll = async (): Promise<boolean> => (await standby.ask(count).catch(() => 0)) === rows;
+    await eventually(hasAll, { limit: 180_000, every: 500 });
+    await cluster.isComplete();
+  }
+
+  it('comes back by itself', comesBack);
+
+  it('comes back by itself if it has a restore_command, but the archive lacks the WAL', async () => {
+    await cluster.member('pg02').ask(`ALTER SYSTEM SET restore_command = 'false'`);
+    await comesBack();
   });
 });

@@ -3,6 +3,7 @@ import { describeError } from '../../domain/errors.js';
 import type { Comparison, Server, Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
+import { ArchiveWait } from './archive-wait.js';
 import type { View } from './decide.js';
 import type { LocalView } from './observer.js';
 import type { SharedState } from './shared.js';
@@ -35,6 +36,7 @@ export class StreamCheck {
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
+  readonly #archive = new ArchiveWait();
   #comparison:
     | { readonly at: Milliseconds; readonly timeline: number; readonly result: Comparison }
     | undefined;
@@ -108,7 +110,7 @@ export class StreamCheck {
       .catch((error: unknown): Comparison => ({ kind: 'unknown', why: describeError(error) }))
       .then((result) => {
         this.#isComparing = false;
-        this.#comparison = { at: monotonic(), timeline, result };
+        this.#comparison = { at: monotonic(), timeline, result: this.#archive.judge(result) };
         onCompared();
       });
   }

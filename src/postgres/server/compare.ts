@@ -188,6 +188,7 @@ async function compareWal(
     return {
       kind: 'unknown',
       why: `${missing}, but this member may still find that WAL in its own pg_wal or in the archive`,
+      lacksWalAfter: position,
     };
   return { kind: 'differs', why: missing, needsCopy: true };
 }

@@ -9,6 +9,7 @@ import { LastKnownKeeper } from '../../src/cluster/native/last-known-keeper.js';
 import { SharedState } from '../../src/cluster/native/shared.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
+import { PgcmError } from '../../src/domain/errors.js';
 import type { LastKnown } from '../../src/domain/last-known.js';
 import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
 import { LastKnownFile } from '../../src/postgres/sync/last-known-file.js';
@@ -117,6 +118,19 @@ describe('storing the last known state', () => {
     );
     await file.write(known, never);
     assert.deepEqual(await file.read(never), known);
+  });
+
+  it('a slow read does not count as a missing file', async () => {
+    const store = {
+      read: () => Promise.reject(new PgcmError('timed-out', 'slow')),
+      write: () => Promise.resolve(),
+    };
+    const keeper = new LastKnownKeeper({
+      shared: await started('pg02', undefined),
+      store,
+      log: new FakeLog(),
+    });
+    await assert.rejects(keeper.recall(never), /slow/);
   });
 
   it('nothing is written during a promotion, except for a change of maintenance mode', async () => {

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { LastKnown, LastKnownStore } from '../../domain/last-known.js';
 import type { Log } from '../../domain/log.js';
@@ -34,11 +34,15 @@ export class LastKnownKeeper implements Service {
     this.#options = options;
   }
 
-  /** Reads the stored state. A member can run without it, so a failure is only logged. */
+  /**
+   * Reads the stored state. A member can run without it, so an unusable file is only logged.
+   * @throws PgcmError `timed-out`, so that the caller tries again: a slow disk must not end maintenance mode
+   */
   async recall(signal: AbortSignal): Promise<LastKnown | undefined> {
     try {
       this.#stored = await this.#options.store.read(signal);
     } catch (error) {
+      if (hasCode(error, 'timed-out')) throw error;
       this.#warn(error, signal);
     }
     return this.#stored;

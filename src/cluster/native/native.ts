@@ -305,8 +305,10 @@ export class Native implements ClusterManager {
   }
 
   async #run(services: readonly Service[], signal: AbortSignal): Promise<void> {
-    const lastKnown = await this.#lastKnown.recall(signal);
-    await this.#retryUntilDone((on) => this.#shared.recall(on, lastKnown), signal);
+    await this.#retryUntilDone(
+      async (on) => this.#shared.recall(on, await this.#lastKnown.recall(on)),
+      signal,
+    );
     const [failure] = await runServices(services, signal);
     if (failure !== undefined) throw failure.error;
   }

@@ -1,5 +1,5 @@
 import { PgcmError } from '../domain/errors.js';
-import { clusterSecrets } from '../setup/cluster-secrets.js';
+import { readSecrets } from '../setup/cluster-secrets.js';
 import { installedEtcd } from '../setup/host.js';
 import { readAuthority } from '../setup/identity.js';
 import { joinService } from '../setup/join-service.js';
@@ -26,7 +26,7 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
     await readAuthority(system),
     await system.read(places.cert),
     await system.read(places.key),
-    await system.read(places.secrets),
+    await readSecrets(system),
   ];
   if (authority === undefined || cert === undefined || key === undefined || secrets === undefined) {
     throw new PgcmError(
@@ -40,7 +40,7 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
   const server = joinService(
     {
       ...{ authority, cert, key, etcd, isExternalEtcd: externalEtcdSettings(config) !== undefined },
-      secrets: clusterSecrets.parse(JSON.parse(secrets)),
+      ...{ secrets, log },
       etcdVersion: (await installedEtcd(system)) ?? '0',
       tokens: new Tokens(places.tokens),
       say: (text) => stdout.write(`${text}\n`),

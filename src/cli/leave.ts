@@ -30,7 +30,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   }
   const rest =
     data === ''
-      ? `To delete the keys and permissions of ${name} from etcd, run this on a database host: pgcm remove ${name}`
+      ? `To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`
       : `The data of ${name} is still in ${data}.`;
   stdout.write(`\n${name} no longer belongs to the cluster. ${rest}\n`);
   return 0;

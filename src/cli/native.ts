@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
+import { Removals } from '../cluster/native/removals.js';
 import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
 import { parseAddress, type Address } from '../domain/address.js';
@@ -18,10 +19,12 @@ import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
+import { disconnectStandbys } from '../postgres/server/disconnect.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
 import { ownAddresses } from '../setup/host.js';
+import { hostStore } from '../setup/roster.js';
 import { PostgresServer } from '../postgres/server/server.js';
 import { LastKnownFile } from '../postgres/sync/last-known-file.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
@@ -77,20 +80,29 @@ export async function nativeOptions(
     apis.set(endpoint, api);
     return api;
   };
+  const server = new PostgresServer(options, log);
+  const coordination = coordinationStore(etcd, config, log);
+  const recall = seenRecord(stateDirectory, config['postgres-timeout']);
   return {
     self,
     listen,
     askStandby: (member, signal) => askStandby(options, member, signal),
-    server: new PostgresServer(options, log),
+    server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
     probes: new PostgresLoginProbes(local),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     record: entitlementStore(etcd, config, log),
-    coordination: coordinationStore(etcd, config, log),
+    coordination,
+    removals: new Removals({
+      ...{ self, server, coordination, stateDirectory, log },
+      hosts: hostStore({ etcd, log }),
+      wasMember: async (signal) => (await recall(signal)) !== undefined,
+      disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),
+    }),
     registration: memberRegistration(etcd, self.name, await buildId(), log),
     memory: {
-      read: seenRecord(stateDirectory, config['postgres-timeout']),
+      read: recall,
       write: (seen) => storeSeenRecord(stateDirectory, seen),
     },
     heardAt: () => etcd.heardAt,

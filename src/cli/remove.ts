@@ -1,5 +1,5 @@
 import { PgcmError } from '../domain/errors.js';
-import { removeHost } from '../setup/leave.js';
+import { removeHost } from '../setup/remove.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
@@ -11,8 +11,15 @@ export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {
-    await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal });
-    stdout.write(`${name} no longer belongs to the cluster. To see the other members, run: pgcm status\n`);
+    const removed = await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal });
+    stdout.write(
+      removed === 'namesake'
+        ? `The application host ${name} no longer belongs to the cluster. The database host ${name} still runs, and stays.\n`
+        : `${name} no longer belongs to the cluster. To see the other members, run: pgcm status\n`,
+    );
+    stdout.write(
+      `If ${name} was stolen or broken into, that is not enough: see "After a theft" in docs/security.md\n`,
+    );
     return 0;
   } finally {
     etcd.close();

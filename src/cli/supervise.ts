@@ -1,4 +1,3 @@
-import type { ConfigOf } from '../config/options.js';
 import { createManager } from '../cluster/registry.js';
 import { allowedBy } from '../config/network-kinds.js';
 import type { Address } from '../domain/address.js';
@@ -20,6 +19,8 @@ import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalPostgres } from '../postgres/client/postgres.js';
 import { seenRecord } from '../postgres/sync/seen-record.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
+import { places } from '../setup/places.js';
+import { revocationCheck, type KnownHosts } from '../setup/revocation.js';
 import type { Certificates } from '../util/certificates.js';
 import { sdNotify } from '../util/sd-notify.js';
 import { Vitals } from '../util/vitals.js';
@@ -50,10 +51,15 @@ export const run: Command<'supervise'> = async (given) => {
   const etcd = await openEtcd(config, log, etcdTls);
   const identity = { tls: apiTls, token: config['api-token'] || undefined };
   const vitals = new Vitals();
+  let hosts: KnownHosts | undefined;
   const manager = await createManager(config['cluster-manager'], {
     config,
     log,
-    parts: () => nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, log }),
+    parts: async () => {
+      const parts = await nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, log });
+      hosts = parts.removals;
+      return parts;
+    },
   });
   const masterKey = config['etcd-postgres-master-key'];
   const common: Common = {
@@ -66,7 +72,7 @@ export const run: Command<'supervise'> = async (given) => {
     retryInterval: config['host-key-update-retry-interval'],
     etcdTimeout: config['etcd-timeout'],
   };
-  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls };
+  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, hosts };
   try {
     const { remote } = common.manager;
     return await (remote === undefined ? besidePostgres(opened) : forRemoteMembers(opened, remote));
@@ -84,6 +90,8 @@ interface Opened {
   readonly toPostgres: PostgresTls | undefined;
   readonly apiTls: Certificates | undefined;
   readonly etcdTls: Certificates | undefined;
+  /** Undefined unless pgcm runs PostgreSQL. */
+  readonly hosts: KnownHosts | undefined;
 }
 
 const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
@@ -162,13 +170,19 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
 
 /** Serves the failover API, and runs the background services until the process is asked to stop. */
 async function serve(
-  { context: { config, log, signal, env }, common: { vitals }, apiTls, etcdTls }: Opened,
+  opened: Opened,
   { node, services }: Pick<RemoteDaemon, 'node' | 'services'>,
   http: SuperviseHttp | undefined,
 ): Promise<number> {
+  const {
+    context: { config, log, signal, env },
+    common: { vitals },
+    apiTls,
+    etcdTls,
+  } = opened;
   const server = apiServer(node, {
     bindAddress: config['bind-address'],
-    access: apiAccess(config, apiTls),
+    access: apiAccess(opened),
     log,
   });
   const watchdog = sdNotify(env, (error) => log.warn(events.watchdogError, { error: describeError(error) }), {
@@ -182,7 +196,13 @@ async function serve(
   );
 }
 
-function apiAccess(config: ConfigOf<'supervise'>, tls: Certificates | undefined): ApiAccess {
+function apiAccess({ context: { config }, apiTls: tls, etcd, hosts }: Opened): ApiAccess {
+  // pgcm can only revoke the certificates that it has issued.
+  const isExternalEtcd = config['etcd-tls-cert'] !== places.cert;
+  const isRevoked =
+    hosts && config['api-tls-ca'] === places.ca
+      ? revocationCheck({ etcd, isExternalEtcd }, hosts)
+      : undefined;
   const names = { operators: config['api-operators'], readers: config['api-readers'] };
-  return { token: config['api-token'] || undefined, tls: tls && { certificates: tls, ...names } };
+  return { token: config['api-token'] || undefined, tls: tls && { certificates: tls, ...names, isRevoked } };
 }

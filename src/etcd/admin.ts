@@ -97,6 +97,11 @@ export class EtcdAdmin {
     await this.#callIgnoring('user name not found', call, signal);
   }
 
+  async hasUser(name: string, signal: AbortSignal): Promise<boolean> {
+    const call = { ...auth('userGet', { name }), what: `look up the user ${name}` };
+    return this.#callIgnoring('user name not found', call, signal);
+  }
+
   async users(signal: AbortSignal): Promise<readonly string[]> {
     const call = { ...auth('userList'), what: 'list the users' };
     return (await this.#etcd.call<{ users: readonly string[] }>(call, signal)).users;
@@ -124,12 +129,15 @@ export class EtcdAdmin {
 
   /**
    * Makes the call. Ignores an error whose message contains the given text, such as "already exists".
+   * @returns false if it has ignored an error
    */
-  async #callIgnoring(done: string, call: EtcdCall, signal: AbortSignal): Promise<void> {
+  async #callIgnoring(done: string, call: EtcdCall, signal: AbortSignal): Promise<boolean> {
     try {
       await this.#etcd.call(call, signal);
+      return true;
     } catch (error) {
       if (!describeError(error).includes(done)) throw error;
+      return false;
     }
   }
 }

@@ -27,6 +27,8 @@ export interface ServerTls {
   readonly operators: readonly string[];
   /** Certificate names that may only read the state of the cluster. */
   readonly readers: readonly string[];
+  /** Whether the certificate belongs to a host that `pgcm remove` has removed. */
+  readonly isRevoked?: ((commonName: string, certificate: X509Certificate) => Promise<boolean>) | undefined;
 }
 
 export interface Caller {
@@ -48,9 +50,10 @@ export function setToken(metadata: grpc.Metadata, token: string): void {
 /**
  * Identifies the caller, and decides what it may do.
  * @throws PgcmError `unauthenticated` if the token is missing or wrong, or if the certificate is missing
- * @throws PgcmError `forbidden` if neither `operators` nor `readers` contains a name from the certificate
+ * @throws PgcmError `forbidden` if neither `operators` nor `readers` contains a name from the certificate, or if
+ * the certificate is revoked
  */
-export function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Caller {
+export async function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Promise<Caller> {
   const host = hostOf(call.getPeer());
   if (token !== undefined) checkToken(call.metadata, token, host);
   if (tls === undefined) return { name: token === undefined ? 'anybody' : 'token', may: 'everything' };
@@ -63,6 +66,12 @@ export function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Ca
     );
   }
   const name = [certificate.subject.CN].flat()[0] ?? certificate.subjectaltname ?? certificate.fingerprint256;
+  if ((await tls.isRevoked?.(name, new X509Certificate(certificate.raw))) === true) {
+    throw new PgcmError(
+      'forbidden',
+      `${hostname()} refuses the certificate of ${host}, because its host was removed from the cluster. To join again, run there: pgcm leave, and then pgcm join`,
+    );
+  }
   if (tls.operators.some((allowed) => isFor(certificate, allowed))) return { name, may: 'everything' };
   if (tls.readers.some((allowed) => isFor(certificate, allowed))) return { name, may: 'read' };
   throw new PgcmError(

@@ -49,7 +49,7 @@ type Call = grpc.ServerUnaryCall<unknown, object>;
 export interface CallHost {
   readonly log: Log;
   /** @throws PgcmError if the caller is not allowed to use the API */
-  readonly admit: (call: Call) => Caller;
+  readonly admit: (call: Call) => Promise<Caller>;
   /** Called when an authenticated call begins. @returns a function to run when the call finishes */
   readonly begin: (call: Call) => () => void;
 }
@@ -247,7 +247,7 @@ function handler<S extends z.ZodType>(
     const answer = async (): Promise<object> => {
       let end = (): void => undefined;
       try {
-        const caller = admit(call);
+        const caller = await admit(call);
         end = begin(call);
         return await handle(request(schema, call.request, rpc), gone.signal, call, caller);
       } catch (error) {

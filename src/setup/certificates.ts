@@ -16,9 +16,6 @@ import { execOk } from '../util/exec.js';
  */
 export const DATABASE_HOST = 'pgcm-database';
 
-/** The common name in the certificate of an application host. It is also the name of a user in etcd. */
-export const appHost = (name: string): string => `pgcm-app-${name}`;
-
 /** The host that a certificate is issued to. */
 export interface Subject {
   readonly commonName: string;

@@ -1,5 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
+import { places } from './places.js';
+import { parseStored, withFormat } from './stored-file.js';
+import { onlyJoinService, type System } from './system.js';
 
 const password = z.string().regex(/^[0-9a-f]{48}$/);
 
@@ -7,17 +10,17 @@ const password = z.string().regex(/^[0-9a-f]{48}$/);
  * The settings and passwords that the hosts of a cluster share. A new database host receives all of them during `pgcm
  * join`. An application host gets only `passwords.proxy` and `passwords.app`.
  */
-export const clusterSecrets = z.object({
+export const clusterSecrets = z.looseObject({
   /** The major version of PostgreSQL. */
   postgres: z.string().regex(/^\d+$/),
   /** PostgreSQL's paths and port. They are the same on every database host. */
-  place: z.object({
+  place: z.looseObject({
     dataDirectory: z.string().startsWith('/'),
     /** The path of postgresql.conf, or an empty string if the file is in the data directory. */
     configFile: z.string(),
     port: z.number().int(),
   }),
-  passwords: z.object({
+  passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
     /** The password of the role `pgcm_proxy`. `pgcm proxy` probes the primary with this role. */
@@ -28,6 +31,26 @@ export const clusterSecrets = z.object({
 });
 
 export type ClusterSecrets = z.infer<typeof clusterSecrets>;
+
+/**
+ * Returns undefined if this is not a database host.
+ * @throws PgcmError `unsupported` if a newer pgcm has stored the secrets
+ */
+export async function readSecrets(system: Pick<System, 'read'>): Promise<ClusterSecrets | undefined> {
+  const text = await system.read(places.secrets);
+  return text === undefined ? undefined : parseStored(clusterSecrets, text, places.secrets);
+}
+
+/** @throws PgcmError `unsupported` if the new or the stored secrets have a newer format */
+export async function writeSecrets(
+  system: Pick<System, 'read' | 'write'>,
+  secrets: ClusterSecrets,
+): Promise<void> {
+  await readSecrets(system);
+  const text = `${JSON.stringify(withFormat(secrets), undefined, 2)}\n`;
+  parseStored(clusterSecrets, text, 'the secrets of the cluster');
+  await system.write(places.secrets, text, onlyJoinService);
+}
 
 export const newPassword = (): string => randomBytes(24).toString('hex');
 

@@ -1,9 +1,9 @@
 import { bouncerPassword } from './bouncer.js';
-import type { ClusterSecrets } from './cluster-secrets.js';
+import { writeSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { databaseHostConfig, postgresSettings, type Settings } from './configuration.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
-import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from './system.js';
+import { groupReadable, worldReadable, onlyPostgres, type System } from './system.js';
 
 /** Writes the files that PostgreSQL and pgcm need on a database host. */
 export async function configureDatabaseHost(
@@ -18,7 +18,7 @@ export async function configureDatabaseHost(
   await system.run('usermod', ['--append', '--groups', 'pgcm', 'postgres']);
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
   // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.
-  await system.write(places.secrets, `${JSON.stringify(secrets, undefined, 2)}\n`, onlyJoinService);
+  await writeSecrets(system, secrets);
   await system.write(places.standbyPassfile, `*:*:*:replicator:${standby}\n`, onlyPostgres);
   await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
   await system.write(places.postgresSettings, postgresSettings, worldReadable);

@@ -1,6 +1,5 @@
 import { hostname } from 'node:os';
 import {
-  appHost,
   DATABASE_HOST,
   isRenewalDue,
   newKey,
@@ -23,10 +22,6 @@ export async function ownKey(system: System): Promise<string> {
   const key = newKey();
   await system.write(places.key, key, groupReadable);
   return key;
-}
-
-export function appSubject({ name }: Pick<Host, 'name'>): Subject {
-  return { commonName: appHost(name), addresses: [] };
 }
 
 /**

@@ -3,7 +3,7 @@ import type { Log } from '../domain/log.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { startBouncer, waitForProxy } from './bouncer.js';
 import { newAuthority } from './certificates.js';
-import { clusterSecrets, newSecrets, type ClusterSecrets } from './cluster-secrets.js';
+import { newSecrets, readSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { clientUrl, etcdAccess } from './configuration.js';
 import { acceptHosts, configureDatabaseHost } from './database-host.js';
 import { answers, createUsers, reading, startFirstMember, stopDebiansEtcd, withEtcd } from './etcd.js';
@@ -96,8 +96,8 @@ async function findSecrets(
   { system, externalEtcd }: InitOptions,
   existing: Existing | undefined,
 ): Promise<ClusterSecrets> {
-  const known = await system.read(places.secrets);
-  if (known !== undefined) return clusterSecrets.parse(JSON.parse(known));
+  const known = await readSecrets(system);
+  if (known !== undefined) return known;
   const [newest] = await installedPostgres();
   const postgres = existing?.postgres ?? newest;
   const missing = [

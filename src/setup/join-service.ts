@@ -8,11 +8,10 @@ import type { z } from 'zod';
 import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { EtcdAdmin } from '../etcd/admin.js';
-import type { Etcd } from '../etcd/client/client.js';
-import { appHost, sign, type Authority } from './certificates.js';
+import { admitHost } from './admission.js';
+import { appIdentity, isAppIdentity, keyHash } from './app-names.js';
+import { sign, type Authority } from './certificates.js';
 import type { ClusterSecrets } from './cluster-secrets.js';
-import { APP_ROLE } from './etcd.js';
-import { appSubject } from './identity.js';
 import {
   joinRequest,
   renewRequest,
@@ -20,9 +19,10 @@ import {
   type DatabaseAnswer,
   type JoinRequest,
 } from './join-protocol.js';
+import { hostStore, isRemovedApp, type EtcdAccess } from './roster.js';
 import type { Tokens } from './tokens.js';
 
-export interface JoinServiceOptions {
+export interface JoinServiceOptions extends EtcdAccess {
   readonly authority: Authority;
   /** The certificate of this host. */
   readonly cert: string;
@@ -30,9 +30,6 @@ export interface JoinServiceOptions {
   readonly secrets: ClusterSecrets;
   /** The version of etcd on this host. */
   readonly etcdVersion: string;
-  readonly etcd: Etcd;
-  /** True if etcd is managed outside pgcm. The join service then does not create or look up users in etcd. */
-  readonly isExternalEtcd: boolean;
   readonly tokens: Tokens;
   /** Writes one line to the log. */
   readonly say: (text: string) => void;
@@ -54,7 +51,7 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
   // Send the CA certificate as part of the certificate chain, because a new host does not have it yet.
   const tls = { cert: `${cert}\n${authority.cert}`, key, ca: authority.cert, requestCert: true };
   const server = createServer({ ...tls, ...limits, rejectUnauthorized: false }, (request, response) => {
-    const from = request.socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'an unknown address';
+    const from = addressOf(request);
     answer(options, request, signal).then(
       ({ text, body }) => {
         say(`${from}: ${text}`);
@@ -76,6 +73,10 @@ export function joinService(options: JoinServiceOptions, signal: AbortSignal): S
   return server;
 }
 
+function addressOf({ socket }: IncomingMessage): string {
+  return socket.remoteAddress?.replace(/^::ffff:/, '') ?? 'an unknown address';
+}
+
 interface Answer {
   /** The line to write to the log. */
   readonly text: string;
@@ -90,7 +91,7 @@ async function answer(
   const body = await readBody(request);
   switch (`${request.method ?? ''} ${request.url ?? ''}`) {
     case 'POST /join':
-      return admit(options, parse(joinRequest, body), signal);
+      return admit(options, parse(joinRequest, body), addressOf(request), signal);
     case 'POST /renew':
       return renew(options, request, parse(renewRequest, body).publicKey, signal);
     default:
@@ -101,15 +102,18 @@ async function answer(
 async function admit(
   options: JoinServiceOptions,
   request: JoinRequest,
+  address: string,
   signal: AbortSignal,
 ): Promise<Answer> {
   const { authority, secrets, tokens } = options;
   const { kind, name, publicKey } = request;
-  await tokens.use(request, { kind, publicKey }, Date.now());
+  await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
+    if (request.kind === 'database') requireVersions(options, request);
+    await admitHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
+  });
   const endpoints = await endpointsOf(options, signal);
   const text = `${name} joins as ${kind === 'app' ? 'an application host' : 'a database host'}`;
   if (kind === 'database') {
-    requireVersions(options, request);
     const files = await configurationFiles(secrets.place.configFile);
     const body: DatabaseAnswer = {
       ...{ authority: authority.cert, authorityKey: authority.key },
@@ -117,9 +121,9 @@ async function admit(
     };
     return { text, body };
   }
-  if (!options.isExternalEtcd) await new EtcdAdmin(options.etcd).addUser(appHost(name), APP_ROLE, signal);
   const { proxy, app } = secrets.passwords;
-  const certificate = await sign(authority, publicKey, appSubject(request), signal);
+  const subject = { commonName: appIdentity(name, keyHash(publicKey)), addresses: [] };
+  const certificate = await sign(authority, publicKey, subject, signal);
   const body: AppAnswer = {
     authority: authority.cert,
     certificate,
@@ -183,11 +187,12 @@ async function renew(
   const isKnown = socket instanceof TLSSocket && socket.authorized;
   const commonName = isKnown ? [socket.getPeerCertificate().subject.CN].flat()[0] : undefined;
   const isMember = async (name: string): Promise<boolean> =>
-    options.isExternalEtcd || (await new EtcdAdmin(options.etcd).users(signal)).includes(name);
-  if (!commonName?.startsWith(appHost('')) || !(await isMember(commonName))) {
+    !isRemovedApp(await hostStore(options).read(signal), name) &&
+    (options.isExternalEtcd || (await new EtcdAdmin(options.etcd).hasUser(name, signal)));
+  if (commonName === undefined || !isAppIdentity(commonName) || !(await isMember(commonName))) {
     throw new PgcmError(
       'forbidden',
-      'this host does not belong to the cluster. To join again, run: pgcm join',
+      'this host does not belong to the cluster. To join again, run pgcm leave, and then pgcm join',
     );
   }
   const certificate = await sign(options.authority, publicKey, { commonName, addresses: [] }, signal);

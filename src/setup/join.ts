@@ -13,6 +13,7 @@ import { ownKey, signOwnCertificate } from './identity.js';
 import type { InitOptions } from './init.js';
 import { ask, findAuthority } from './join-client.js';
 import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';
+import { wasRemoved } from './leave.js';
 import { places } from './places.js';
 import { startSupervise, waitForCopy } from './postgres.js';
 import type { Step } from './steps.js';
@@ -77,10 +78,13 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
           ? 'add this host to etcd, which remembers who the primary is'
           : 'connect to your etcd, which remembers who the primary is',
       run: async () => {
-        if (externalEtcd !== undefined) {
-          await withEtcd([], given, (etcd) => answers(etcd, signal));
-          return;
-        }
+        await withEtcd(joined().endpoints, given, async (etcd) => {
+          if (externalEtcd !== undefined) await answers(etcd, signal);
+          if (!(await wasRemoved({ etcd, log, signal }, system))) return;
+          const advice = 'Run pgcm leave on this host, and then join again';
+          throw new PgcmError('refused', `${host.name} was removed from the cluster. ${advice}`);
+        });
+        if (externalEtcd !== undefined) return;
         await stopDebiansEtcd(system);
         runsEtcd = await withEtcd(joined().endpoints, given, (etcd) => joinEtcd(etcd, given));
       },

@@ -1,31 +1,27 @@
 import { PgcmError } from '../domain/errors.js';
-import type { Log } from '../domain/log.js';
+import { isRemovedHost } from '../domain/hosts.js';
 import { EtcdAdmin } from '../etcd/admin.js';
-import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { keys } from '../etcd/stores/keys.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
-import { appHost } from './certificates.js';
+import { isNamed } from './app-names.js';
 import { reading } from './etcd.js';
 import { places } from './places.js';
+import { hostStore, readRoster, type EtcdAccess } from './roster.js';
 import { until, type Step } from './steps.js';
 import type { System } from './system.js';
 
-export interface LeaveOptions {
+export interface LeaveOptions extends EtcdAccess {
   readonly name: string;
-  readonly etcd: Etcd;
-  /**
-   * Whether etcd is managed by the administrator rather than by pgcm. If so, pgcm leaves etcd's members and users
-   * alone.
-   */
-  readonly isExternalEtcd: boolean;
-  readonly log: Log;
   readonly signal: AbortSignal;
 }
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
-async function requireOtherPrimary({ name, etcd, log, signal }: LeaveOptions, advice: string): Promise<void> {
+export async function requireOtherPrimary(
+  { name, etcd, log, signal }: LeaveOptions,
+  advice: string,
+): Promise<void> {
   const record = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
   if (record.kind !== 'record') return;
   const { primary, claim } = record.record;
@@ -35,17 +31,17 @@ async function requireOtherPrimary({ name, etcd, log, signal }: LeaveOptions, ad
 
 /**
  * Deletes the etcd keys that list a host as a database node or proxy. If pgcm manages etcd, also removes the host's
- * etcd user and etcd member.
+ * etcd member.
  */
-async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions): Promise<void> {
+export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions): Promise<void> {
+  await hostStore({ etcd, log }).release({ kind: 'database', name }, signal);
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
-  const admin = new EtcdAdmin(etcd);
-  if (!isExternalEtcd) await admin.removeUser(appHost(name), signal);
   // Delete the proxy's registration instead of waiting for its lease to expire. A running proxy can keep renewing the
   // lease even after its etcd user has been removed.
   await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
   await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
   if (isExternalEtcd) return;
+  const admin = new EtcdAdmin(etcd);
   const isRemoved = async (): Promise<boolean> => {
     const member = (await admin.members(signal)).find((one) => one.name === name);
     if (member !== undefined) await admin.remove(member, signal);
@@ -53,6 +49,23 @@ async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions)
   };
   // Retry, because etcd refuses to remove members for a few seconds after any etcd member has started.
   await until(`removing ${name} from the members of etcd`, 60_000, isRemoved, 'See: pgcm status', signal);
+}
+
+/** Whether `pgcm remove` has removed this database host. Its name may then belong to another host. */
+export async function wasRemoved(
+  given: Pick<LeaveOptions, 'etcd' | 'log' | 'signal'>,
+  system: Pick<System, 'read'>,
+): Promise<boolean> {
+  const id = (await system.read(places.hostId))?.trim();
+  return id !== undefined && isRemovedHost(await hostStore(given).read(given.signal), id);
+}
+
+async function isNameInUse(given: LeaveOptions): Promise<boolean> {
+  const { name, signal } = given;
+  const records = await hostStore(given).read(signal);
+  const { databaseHosts, apps } = await readRoster(given, records, signal);
+  const names = [...databaseHosts, ...records.admitted.map((one) => one.name)];
+  return names.includes(name) || apps.some((identity) => isNamed(identity, name));
 }
 
 /** Returns the steps of `pgcm leave`. `data` is the path of the data directory, or '' on an application host. */
@@ -76,7 +89,10 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
   return [
     {
       what: 'check that another host is the primary',
-      run: () => requireOtherPrimary(given, 'Move the primary first: pgcm failover'),
+      run: async () => {
+        if (await wasRemoved(given, system)) return;
+        await requireOtherPrimary(given, 'Move the primary first: pgcm failover');
+      },
     },
     proxy,
     {
@@ -98,10 +114,12 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     {
       what: 'remove this host from etcd',
       run: async () => {
+        const isRemoved = await wasRemoved(given, system);
         // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
         // etcd writes for some seconds.
-        if (!isExternalEtcd) await etcd.moveLeader(signal);
-        await forget(given);
+        if (!isExternalEtcd && !isRemoved) await etcd.moveLeader(signal);
+        // Even a removed host has keys to delete, because its proxy has registered again.
+        if (!isRemoved || !(await isNameInUse(given))) await forget(given);
         if (isExternalEtcd) return;
         await off('pgcm-etcd');
         // The old etcd data would prevent this host from joining the cluster again.
@@ -116,32 +134,4 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       },
     },
   ];
-}
-
-/**
- * Removes a lost host from the cluster. Throws a PgcmError with the code `refused` if the host is unknown, still runs
- * pgcm, or is still listed in etcd as the primary.
- */
-export async function removeHost(given: LeaveOptions): Promise<void> {
-  const { name, etcd, isExternalEtcd, log, signal } = given;
-  const { members, reports } = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
-  if (reports.some((report) => report.name === name)) {
-    throw new PgcmError('refused', `pgcm still runs on ${name}. Run there: pgcm leave`);
-  }
-  const inEtcd = isExternalEtcd ? [] : await new EtcdAdmin(etcd).members(signal);
-  const known = new Set([
-    ...[...members, ...inEtcd].map((one) => one.name),
-    ...(await new EtcdProxyRegistry(etcd, reading, log).seen(signal)).map(({ id }) => id),
-  ]);
-  if (!known.has(name)) {
-    throw new PgcmError(
-      'refused',
-      `there is no host ${name}. These hosts belong to the cluster: ${[...known].sort().join(', ')}`,
-    );
-  }
-  await requireOtherPrimary(
-    given,
-    `It cannot be removed until another member has been promoted. Start ${name}, or see "All members that may be promoted are lost" in docs/troubleshooting.md`,
-  );
-  await forget(given);
 }

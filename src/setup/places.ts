@@ -27,6 +27,8 @@ export const places = {
   etcdSettings: `${folder}/etcd.env`,
   /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
   reloadPending: '/run/pgcm-reload-pending',
+  /** The random ID that `pgcm supervise` gives this host. */
+  hostId: '/var/lib/pgcm/host',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
   bouncer: '/etc/pgbouncer',

@@ -5,13 +5,14 @@ import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { localBouncer } from './bouncer.js';
 import { isRenewalDue, publicKeyOf } from './certificates.js';
-import { clusterSecrets } from './cluster-secrets.js';
+import { readSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { withEndpoints } from './configuration.js';
 import { reading } from './etcd.js';
 import type { Host } from './host.js';
 import { ownKey, readAuthority, signOwnCertificate } from './identity.js';
 import { ask } from './join-client.js';
 import { renewAnswer } from './join-protocol.js';
+import { leaveSteps, wasRemoved } from './leave.js';
 import { places } from './places.js';
 import { sql } from './postgres.js';
 import { worldReadable, type System } from './system.js';
@@ -27,10 +28,42 @@ export interface Renewal {
   readonly signal: AbortSignal;
 }
 
-/** Renews the certificate of this host before it expires, and updates `etcd-endpoints` in the config file. */
+/**
+ * Renews the certificate of this host before it expires, and updates `etcd-endpoints` in the config file. A database
+ * host that has been removed leaves the cluster instead.
+ */
 export async function renew(given: Renewal): Promise<void> {
-  const { system, isExternalEtcd, say, signal } = given;
-  if (!isExternalEtcd) await updateEtcdEndpoints(given);
+  const { system, isExternalEtcd } = given;
+  // An expired certificate keeps this host out of etcd. So the renewal must not depend on etcd.
+  const [removal] = await Promise.allSettled([wasRemoved(given, system)]);
+  if (removal.status === 'fulfilled' && removal.value) return retire(given);
+  const [update] = await Promise.allSettled([isExternalEtcd || updateEtcdEndpoints(given)]);
+  await renewCertificate(given);
+  if (update.status === 'rejected') throw update.reason;
+}
+
+/** Does what `pgcm leave` does, so that this host no longer has the keys and passwords of the cluster. */
+async function retire(given: Renewal): Promise<void> {
+  const { system, say } = given;
+  const [{ name }, { place }] = [await given.host(), await requireSecrets(system)];
+  say(`${name} was removed from the cluster with pgcm remove, and leaves it now`);
+  for (const step of leaveSteps({ ...given, name }, place.dataDirectory, system)) {
+    say(step.what);
+    await step.run(say);
+  }
+}
+
+async function requireSecrets(system: System): Promise<ClusterSecrets> {
+  const secrets = await readSecrets(system);
+  if (secrets !== undefined) return secrets;
+  throw new PgcmError(
+    'refused',
+    `${places.secrets} is missing on this host. Copy it from another database host`,
+  );
+}
+
+async function renewCertificate(given: Renewal): Promise<void> {
+  const { system, say, signal } = given;
   const authority = await readAuthority(system);
   const isNew =
     authority === undefined
@@ -45,7 +78,7 @@ export async function renew(given: Renewal): Promise<void> {
   if ((await system.read(places.reloadPending)) === undefined) return;
   // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
   if (authority !== undefined) {
-    const { place } = clusterSecrets.parse(JSON.parse((await system.read(places.secrets)) ?? '{}'));
+    const { place } = await requireSecrets(system);
     await sql(system, place.port, 'SELECT pg_reload_conf()');
   }
   await (await localBouncer(system)).reload(signal);

@@ -2,9 +2,10 @@ import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { PgcmError } from '../domain/errors.js';
+import { hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { fingerprintOf } from './certificates.js';
+import { parseStored, withFormat } from './stored-file.js';
 
 /**
  * A token lets a host join the cluster (`pgcm join --token`). It consists of an id, a secret and a fingerprint. These
@@ -32,8 +33,10 @@ export interface Applicant {
   readonly publicKey: string;
 }
 
+type Admit = (hasUsedToken: boolean) => Promise<void>;
+
 /** A host stores this data for each token that it creates. */
-const stored = z.object({
+const stored = z.looseObject({
   /** The SHA-256 of the secret. */
   hash: z.string(),
   /** An `app` token admits only application hosts. A `database` token admits both kinds. */
@@ -96,10 +99,16 @@ export class Tokens {
 
   /**
    * Validates the token, and records that the joining host has used it.
+   * @param admit runs if the token is valid. If it throws, the host does not count as one of the token's hosts.
    * @throws PgcmError with the code `forbidden` if the token is rejected
    */
-  use(token: Pick<Token, 'id' | 'secret'>, host: Applicant, now: number): Promise<void> {
-    const admitted = this.#lastUse.then(() => this.#use(token, host, now));
+  use(
+    token: Pick<Token, 'id' | 'secret'>,
+    host: Applicant,
+    now: number,
+    admit: Admit = () => Promise.resolve(),
+  ): Promise<void> {
+    const admitted = this.#lastUse.then(() => this.#use(token, host, now, admit));
     this.#lastUse = admitted.catch(() => undefined);
     return admitted;
   }
@@ -108,6 +117,7 @@ export class Tokens {
     { id, secret }: Pick<Token, 'id' | 'secret'>,
     { kind, publicKey }: Applicant,
     now: number,
+    admit: Admit,
   ): Promise<void> {
     const token = await this.#read(id);
     const isRight =
@@ -119,30 +129,37 @@ export class Tokens {
     if (token.kind === 'app' && kind === 'database')
       throw forbidden('this token is only for application hosts');
     const key = hashOf(publicKey);
-    if (token.joined.includes(key)) return;
+    if (token.joined.includes(key)) return admit(true);
     if (token.joined.length >= token.hosts) {
       throw forbidden(`${token.hosts} hosts have joined with this token, and it allows no more`);
     }
+    await admit(false);
     await this.#write(id, { ...token, joined: [...token.joined, key] });
   }
 
   async #read(id: string): Promise<Stored | undefined> {
     if (!/^[0-9a-f]+$/.test(id)) return undefined;
-    const text = await readFile(join(this.#folder, id), 'utf8').catch(() => undefined);
-    return text === undefined ? undefined : stored.parse(JSON.parse(text));
+    const file = join(this.#folder, id);
+    const text = await readFile(file, 'utf8').catch(() => undefined);
+    return text === undefined ? undefined : parseStored(stored, text, file);
   }
 
   async #write(id: string, token: Stored): Promise<void> {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
     const path = join(this.#folder, id);
-    await writeFile(`${path}.new`, JSON.stringify(token), { mode: 0o600 });
+    await writeFile(`${path}.new`, JSON.stringify(withFormat(token)), { mode: 0o600 });
     await rename(`${path}.new`, path);
   }
 
   async #removeExpired(now: number): Promise<void> {
     for (const id of await readdir(this.#folder).catch(() => [])) {
-      const token = await this.#read(id);
-      if (token === undefined || now > token.until) await rm(join(this.#folder, id), { force: true });
+      try {
+        const token = await this.#read(id);
+        if (token === undefined || now > token.until) await rm(join(this.#folder, id), { force: true });
+      } catch (error) {
+        // A token of a newer pgcm stays.
+        if (!hasCode(error, 'unsupported')) throw error;
+      }
     }
   }
 }

@@ -8,14 +8,17 @@ import { build } from 'rolldown';
 import { machineClock } from '../../bench/clock.js';
 import { lostAndDoubt, mostPerClient } from '../../bench/measure.js';
 import type { LoadConfig, LoadRecord } from '../../bench/records.js';
+import type { RunResult } from '../../playground/exec.js';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import {
   bootReadmeHosts,
   debianPackage,
   readmeHosts,
+  tokensIn,
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
+import { clusterSecrets, newPassword } from '../../src/setup/cluster-secrets.js';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { newerPackage } from './newer-package.js';
@@ -31,6 +34,9 @@ const commands = [...readFileSync(packageFile('README.md'), 'utf8').matchAll(/^ 
 
 const connection = 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass';
 const clients = 6;
+
+/** The output of a command, without the line breaks that pgcm adds to long messages. */
+const unwrapped = ({ stdout, stderr }: RunResult): string => `${stdout} ${stderr}`.replace(/\s+/g, ' ');
 
 describe('the installation that the README describes', () => {
   let hosts: Hosts;
@@ -61,9 +67,14 @@ describe('the installation that the README describes', () => {
     const [init, ...joins] = commands;
     assert.ok(init);
     const long = { timeoutMs: 300_000 };
-    const [, token = ''] = /--token (\S+)/.exec(await hosts.check(init.host, init.command, long)) ?? [];
+    const tokens = tokensIn(await hosts.check(init.host, init.command, long));
+    const misuse = await hosts.run('app1', `pgcm join pg01 --token ${tokens.app}`);
+    assert.match(misuse.stderr, /this token is only for application hosts/);
+    const tokenFor = (host: ReadmeHost): string => (host === 'app1' ? tokens.app : tokens.database);
     // All other hosts can join at the same time.
-    await Promise.all(joins.map(({ host, command }) => hosts.check(host, command.replace('…', token), long)));
+    await Promise.all(
+      joins.map(({ host, command }) => hosts.check(host, command.replace('…', tokenFor(host)), long)),
+    );
     await isWell('pg01');
     await isWell('app1');
     for (const name of names) assert.match(await status('pg01'), new RegExp(`^${name} +${name} `, 'm'));
@@ -192,6 +203,45 @@ describe('the installation that the README describes', () => {
     assert.match(await status('pg01'), row);
   });
 
+  it('a removed application host stays locked out when it joins again with a new key', async () => {
+    await hosts.check('app1', 'cp -a /etc/pgcm /root/old && pgcm leave');
+    const join = await hosts.check('pg01', 'pgcm token --app');
+    assert.match((await hosts.run('app1', join)).stderr, /already has a host named app1.*pgcm remove app1/);
+    await hosts.check('pg01', 'pgcm remove app1');
+    await hosts.check('app1', join, { timeoutMs: 120_000 });
+    await isWell('app1');
+    const withOld = (part: string): Promise<RunResult> =>
+      hosts.run(
+        'app1',
+        `pgcm status --${part}-tls-cert /root/old/tls/host.crt --${part}-tls-key /root/old/tls/host.key`,
+      );
+    const [api, etcd] = [await withOld('api'), await withOld('etcd')];
+    assert.match(unwrapped(api), /its host was removed from the cluster/);
+    assert.match(unwrapped(etcd), /permission denied/);
+  });
+
+  it('the commands in docs/security.md change the passwords of the cluster', async () => {
+    const [documented = ''] =
+      /^ +find \/etc\/pgcm.*\n(?: +\S.*\n)+/m.exec(readFileSync(packageFile('docs/security.md'), 'utf8')) ??
+      [];
+    const secrets = await hosts.check('pg01', 'cat /etc/pgcm/join/secrets.json');
+    const { passwords } = clusterSecrets.parse(JSON.parse(secrets));
+    const roles = { replicator: passwords.standby, pgcm_proxy: passwords.proxy, app: passwords.app };
+    const changes = Object.entries(roles).map(([role, old]) => ({ role, old, next: newPassword() }));
+    const input = changes.map(({ role, next }) => `alter role ${role} password '${next}';`).join('');
+    await hosts.check(await primary(), 'runuser -u postgres -- psql -Xq', { input });
+    const script = changes.map(({ old, next }) => `s/${old}/${next}/\n`).join('');
+    for (const name of names) {
+      await hosts.check(name, 'cat >/root/passwords.sed', { input: script });
+      await hosts.check(name, 'bash -es', { input: documented });
+      assert.equal((await hosts.run(name, `grep -r ${passwords.proxy} /etc/pgcm`)).status, 1);
+    }
+    await isWell('pg01');
+    await hosts.check('pg01', 'pgcm failover');
+    await isWell('pg01');
+    assert.equal(await sql('app1', 'select pg_is_in_recovery()'), 'f');
+  });
+
   it('pgcm remove removes a lost host, but refuses to remove a running host', async () => {
     const lost = names.slice(0, 3).find((name) => name !== 'pg01') ?? assert.fail();
     if ((await primary()) === lost) await hosts.check('pg01', 'pgcm failover');
@@ -205,6 +255,21 @@ describe('the installation that the README describes', () => {
     const left = await status('pg01');
     assert.doesNotMatch(left, new RegExp(`^${lost} `, 'm'));
     assert.match(left, /etcd has only 2 voting members/);
+  });
+
+  it('a removed host that boots again gives up its keys, does not run PostgreSQL, and can join anew', async () => {
+    const removed = 'pg02';
+    await hosts.start(removed);
+    const hasLeft = async (): Promise<boolean> =>
+      (await hosts.run(removed, 'test ! -e /etc/pgcm -a ! -e /var/lib/pgcm')).status === 0;
+    await eventually(hasLeft, { limit: 120_000, every: 1_000, what: `${removed} has left` });
+    const isRunning = "pgrep --full 'postgres .*/pgc[m]'";
+    assert.equal((await hosts.run(removed, isRunning)).status, 1);
+    await isWell('pg01');
+    assert.doesNotMatch(await status('pg01'), new RegExp(`^${removed} `, 'm'));
+    await hosts.check(removed, await hosts.check('pg01', 'pgcm token'), { timeoutMs: 300_000 });
+    await isWell('pg01');
+    await isWell(removed);
   });
 });
 

@@ -1,31 +1,17 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import type { Server } from 'node:https';
-import { createServer } from 'node:https';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { createServer, type Server } from 'node:https';
 import { after, before, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { EtcdAdmin } from '../../src/etcd/admin.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import {
-  appHost,
-  DATABASE_HOST,
-  newAuthority,
-  newKey,
-  publicKeyOf,
-  sign,
-} from '../../src/setup/certificates.js';
-import type { Authority } from '../../src/setup/certificates.js';
-import { newSecrets } from '../../src/setup/cluster-secrets.js';
-import { createUsers } from '../../src/setup/etcd.js';
+import { keylessIdentity } from '../../src/setup/app-names.js';
+import { DATABASE_HOST, newAuthority, newKey, publicKeyOf } from '../../src/setup/certificates.js';
 import { ask, findAuthority } from '../../src/setup/join-client.js';
 import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join-protocol.js';
-import { joinService } from '../../src/setup/join-service.js';
-import { ports } from '../../src/setup/places.js';
-import { parseToken, Tokens, type Token } from '../../src/setup/tokens.js';
-import { EtcdServers } from './etcd-server.js';
-import { closeClients, connect, forever } from './etcd-support.js';
+import { removeHost } from '../../src/setup/remove.js';
+import type { Token } from '../../src/setup/tokens.js';
+import { FakeLog } from '../fakes/log.js';
+import { forever } from './etcd-support.js';
+import { JoinSite, listen } from './join-site.js';
 
 /**
  * The join service answers `pgcm join` on a fixed port. This test uses its own loopback addresses to avoid port
@@ -34,72 +20,14 @@ import { closeClients, connect, forever } from './etcd-support.js';
 const [host, stranger] = ['127.78.0.1', '127.78.0.2'];
 
 describe('the join service, with a real etcd', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'pgcm-join-'));
-  const tokens = new Tokens(join(folder, 'tokens'));
-  const secrets = newSecrets('17', { dataDirectory: '/data', configFile: '', port: 5432 });
-  const log: string[] = [];
-  let authority: Authority;
-  let servers: EtcdServers;
-  let admin: Etcd;
-  let service: Server;
-  let identity: { ca: string; cert: string; key: string };
-
-  const issue = async (
-    commonName: string,
-    from = authority,
-  ): Promise<{ ca: string; cert: string; key: string }> => {
-    const key = newKey();
-    const addresses = commonName === DATABASE_HOST ? ['127.0.0.1'] : [];
-    return {
-      ca: from.cert,
-      cert: await sign(from, publicKeyOf(key), { commonName, addresses }, forever),
-      key,
-    };
-  };
-  const asEtcdClient = (pem: { ca: string; cert: string; key: string }): Etcd =>
-    connect(servers, {
-      tls: { ca: Buffer.from(pem.ca), cert: Buffer.from(pem.cert), key: Buffer.from(pem.key) },
-    });
-  const newToken = async (kind: 'database' | 'app', from = authority): Promise<Token> =>
-    parseToken(await tokens.create(from.cert, { kind, hosts: 5 }, Date.now()));
-  const listen = (server: Server, address: string): Promise<void> =>
-    new Promise((resolve, reject) => server.once('error', reject).listen(ports.join, address, resolve));
+  let site: JoinSite;
   const refused = (work: Promise<unknown>, why: RegExp): Promise<void> =>
     assert.rejects(work, (error) => hasCode(error, 'refused') && why.test(error.message));
 
   before(async () => {
-    authority = await newAuthority(forever);
-    identity = await issue(DATABASE_HOST);
-    const file = (name: string, content: string): string => {
-      writeFileSync(join(folder, name), content, { mode: 0o600 });
-      return join(folder, name);
-    };
-    const [cert, key] = [file('host.crt', identity.cert), file('host.key', identity.key)];
-    const tls = {
-      ca: file('ca.crt', identity.ca),
-      serverCert: cert,
-      serverKey: key,
-      clientCert: cert,
-      clientKey: key,
-    };
-    servers = await EtcdServers.start({ tls });
-    admin = asEtcdClient(identity);
-    await createUsers(admin, forever);
-    const etcdVersion = '3.4';
-    const say = (text: string): void => void log.push(text);
-    service = joinService(
-      { authority, ...identity, secrets, etcdVersion, etcd: admin, isExternalEtcd: false, tokens, say },
-      forever,
-    );
-    await listen(service, host);
+    site = await JoinSite.start(host);
   });
-  after(async () => {
-    service.close();
-    service.closeAllConnections();
-    closeClients();
-    await servers.stop();
-    rmSync(folder, { recursive: true });
-  });
+  after(() => site.stop());
 
   const joinAs = async (
     name: string,
@@ -115,15 +43,20 @@ describe('the join service, with a real etcd', () => {
   const database = { kind: 'database', postgres: ['17', '15'], etcd: '3.5' };
 
   it('gives a new database host the CA key and the secrets, so that this host can admit further hosts', async () => {
-    const answer = await joinAs('pg02', await newToken('database'), database);
+    const answer = await joinAs('pg02', await site.newToken('database'), database);
     assert.deepEqual(answer, {
-      ...{ authority: authority.cert, authorityKey: authority.key, secrets, files: {} },
-      endpoints: servers.endpoints,
+      ...{
+        authority: site.authority.cert,
+        authorityKey: site.authority.key,
+        secrets: site.secrets,
+        files: {},
+      },
+      endpoints: site.servers.endpoints,
     });
   });
 
   it('refuses a host with a different PostgreSQL version or an older etcd, and says what to do', async () => {
-    const token = await newToken('database');
+    const token = await site.newToken('database');
     await refused(joinAs('pg02', token, { ...database, postgres: ['16'] }), /apt install postgresql-17/);
     await refused(
       joinAs('pg02', token, { ...database, etcd: '3.3' }),
@@ -132,7 +65,7 @@ describe('the join service, with a real etcd', () => {
   });
 
   it('an application host has read-only access to the route in etcd, and can renew its certificate', async () => {
-    const token = await newToken('app');
+    const token = await site.newToken('app');
     await refused(joinAs('app1', token, database), /only for application hosts/);
     const ca = await findAuthority(host, token, forever);
     const key = newKey();
@@ -143,10 +76,13 @@ describe('the join service, with a real etcd', () => {
       publicKey: publicKeyOf(key),
     };
     const joined = await ask({ host, path: '/join' }, request, appAnswer, { ca }, forever);
-    assert.deepEqual(joined.passwords, { proxy: secrets.passwords.proxy, app: secrets.passwords.app });
+    assert.deepEqual(joined.passwords, {
+      proxy: site.secrets.passwords.proxy,
+      app: site.secrets.passwords.app,
+    });
 
     const app = { ca, cert: joined.certificate, key };
-    const etcd = asEtcdClient(app);
+    const etcd = site.connect(app);
     assert.equal((await etcd.get('/master', forever)).kv, undefined);
     await assert.rejects(etcd.put('/master', '10.0.0.9', forever), /permission denied/);
     for (const key of ['/pgcm/proxies/app1', '/pgcm/proxies-seen/app1']) await etcd.put(key, '{}', forever);
@@ -154,7 +90,13 @@ describe('the join service, with a real etcd', () => {
     const renewal = { publicKey: publicKeyOf(key) };
     const renewed = await ask({ host, path: '/renew' }, renewal, renewAnswer, app, forever);
     assert.notEqual(renewed.certificate, joined.certificate);
-    await new EtcdAdmin(admin).removeUser(appHost('app1'), forever);
+    await removeHost({
+      name: 'app1',
+      etcd: site.etcd,
+      isExternalEtcd: false,
+      log: new FakeLog(),
+      signal: forever,
+    });
     await refused(
       ask({ host, path: '/renew' }, renewal, renewAnswer, app, forever),
       /does not belong to the cluster/,
@@ -163,9 +105,9 @@ describe('the join service, with a real etcd', () => {
 
   it('renews the certificate of a host only if this cluster issued the current certificate', async () => {
     const renewal = { publicKey: publicKeyOf(newKey()) };
-    const ca = authority.cert;
+    const ca = site.authority.cert;
     await refused(ask({ host, path: '/renew' }, renewal, renewAnswer, { ca }, forever), /does not belong/);
-    const foreign = await issue(appHost('app1'), await newAuthority(forever));
+    const foreign = await site.issue(keylessIdentity('app1'), await newAuthority(forever));
     await refused(
       ask({ host, path: '/renew' }, renewal, renewAnswer, { ...foreign, ca }, forever),
       /does not belong/,
@@ -183,14 +125,14 @@ describe('the join service, with a real etcd', () => {
       await listen(server, stranger);
       return server;
     };
-    const token = await newToken('database');
-    const other = await impostor(await issue(DATABASE_HOST, await newAuthority(forever)));
+    const token = await site.newToken('database');
+    const other = await impostor(await site.issue(DATABASE_HOST, await newAuthority(forever)));
     try {
       await refused(findAuthority(stranger, token, forever), /belongs to another cluster/);
     } finally {
       await new Promise((resolve) => other.close(resolve));
     }
-    const app = await impostor(await issue(appHost('app1')));
+    const app = await impostor(await site.issue(keylessIdentity('app1')));
     try {
       const ca = await findAuthority(stranger, token, forever);
       const request = ask({ host: stranger, path: '/join' }, { ...token }, databaseAnswer, { ca }, forever);
@@ -202,7 +144,7 @@ describe('the join service, with a real etcd', () => {
   });
 
   it('removing an etcd member is idempotent, so it is safe to retry after a lost response', async () => {
-    const members = new EtcdAdmin(admin);
+    const members = new EtcdAdmin(site.etcd);
     await members.addLearner('https://127.78.0.3:2380', forever);
     const added = (await members.members(forever)).find(({ isLearner }) => isLearner) ?? assert.fail();
     await members.remove(added, forever);
@@ -211,7 +153,7 @@ describe('the join service, with a real etcd', () => {
   });
 
   it('logs who has joined, and who was refused', () => {
-    assert.ok(log.some((line) => /^127\.0\.0\.1: pg02 joins as a database host$/.test(line)));
-    assert.ok(log.some((line) => /refused: this token is only for application hosts/.test(line)));
+    assert.ok(site.said.some((line) => /^127\.0\.0\.1: pg02 joins as a database host$/.test(line)));
+    assert.ok(site.said.some((line) => /refused: this token is only for application hosts/.test(line)));
   });
 });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
@@ -72,6 +72,27 @@ describe('tokens for new hosts', async () => {
     const token = parseToken(await tokens.create(cert, { kind: 'app', hosts: 5 }, 0));
     await refused(tokens.use(token, host('pg02'), 1), /only for application hosts/);
     await tokens.use(token, host('app1', 'app'), 2);
+  });
+
+  it('a token file without a format still works, and keeps the fields of a later release', async () => {
+    const token = parseToken(await tokens.create(cert, { kind: 'app', hosts: 5 }, 0));
+    const file = join(folder, token.id);
+    const read = (): Record<string, unknown> =>
+      JSON.parse(readFileSync(file, 'utf8')) as Record<string, unknown>;
+    const { format, ...fields } = read();
+    assert.equal(format, 1);
+    writeFileSync(file, JSON.stringify({ ...fields, later: 7 }));
+    await tokens.use(token, host('app1', 'app'), 1);
+    assert.deepEqual([read()['format'], read()['later']], [1, 7]);
+  });
+
+  it('a token file of a newer format is neither used nor deleted', async () => {
+    const token = parseToken(await tokens.create(cert, { kind: 'app', hosts: 5 }, 0));
+    const file = join(folder, token.id);
+    writeFileSync(file, '{"format":2}');
+    await assert.rejects(tokens.use(token, host('app1', 'app'), 1), /Upgrade pgcm/);
+    await tokens.create(cert, { kind: 'app', hosts: 5 }, hour + 1);
+    assert.equal(readFileSync(file, 'utf8'), '{"format":2}');
   });
 
   it('the secret of a token is not stored in the token file', async () => {

@@ -29,6 +29,7 @@ import { LoginCheck } from './login-check.js';
 import { MAINTENANCE, withoutEtcd } from './obstacles.js';
 import { Observer } from './observer.js';
 import { Peers, type PeersOptions } from './peers.js';
+import type { Removals } from './removals.js';
 import { Reporter } from './reporter.js';
 import { SecondOpinion } from './second-opinion.js';
 import type { PromotionOptions } from './promotion.js';
@@ -48,6 +49,7 @@ export interface NativeOptions {
   readonly replication: ReplicationControl;
   readonly record: EntitlementStore;
   readonly coordination: CoordinationStore;
+  readonly removals: Removals;
   readonly registration: Registration<MemberReport>;
   readonly memory: SharedStateOptions['memory'];
   readonly heardAt: SharedStateOptions['heardAt'];
@@ -107,7 +109,7 @@ export class Native implements ClusterManager {
   #isListed = false;
 
   constructor(options: NativeOptions) {
-    const { self, server, replication, record, coordination, director, log } = options;
+    const { self, server, replication, record, director, log } = options;
     const member = self.name;
     this.#options = options;
     const onChange = (): void => {
@@ -119,7 +121,7 @@ export class Native implements ClusterManager {
       this.#lastKnown.wake();
     };
     this.#shared = new SharedState({
-      ...{ member, record, coordination, onChange },
+      ...{ member, record, coordination: options.removals, onChange },
       memory: options.memory,
       heardAt: options.heardAt,
     });
@@ -193,6 +195,7 @@ export class Native implements ClusterManager {
       { name: 'taking part in the cluster', run: (signal) => this.#registerAndWatch(signal) },
       { name: 'watching the host of the primary', run: (signal) => host.run(signal) },
       peers,
+      options.removals,
       etcdLeader,
       disk,
       logins,
@@ -310,6 +313,7 @@ export class Native implements ClusterManager {
       signal,
     );
     const [failure] = await runServices(services, signal);
+    await this.#options.removals.stopIfRemoved(signal);
     if (failure !== undefined) throw failure.error;
   }
 
@@ -324,6 +328,7 @@ export class Native implements ClusterManager {
       this.#startsWithoutEtcd = true;
       this.#changed.set(this.#changed.value + 1);
     };
+    await this.#retryUntilDone((on) => this.#options.removals.requireMember(on), signal, onError);
     await this.#retryUntilDone((on) => coordination.list(self, on), signal, onError);
     this.#isListed = true;
     if (!signal.aborted) await Promise.all([this.#shared.run(signal), registration.run(signal)]);

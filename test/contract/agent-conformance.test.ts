@@ -13,6 +13,7 @@ import { eventually } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import { AGENT, OCF, type AgentMember, type Parameters } from './agent-member.js';
 import { serverIdentity } from './server-process.js';
+import { delayStartup } from './slow-start.js';
 
 export const onlyInFullRun = 'the contract test `agent-promotion` already checks the resource agent';
 
@@ -166,14 +167,12 @@ describe('OCF conformance of the pgcm resource agent', () => {
   });
 
   it('monitor succeeds while PostgreSQL replays WAL, even if the replay takes longer than probe_timeout', async () => {
-    const file = join(pg01.data, 'postgresql.conf');
-    const before = readFileSync(file, 'utf8');
-    writeFileSync(file, `${before}restore_command = 'sleep 3; false'\n`);
+    const continueStartup = delayStartup(pg01.data);
     const start = pg01.ok('start');
     await eventually(() => pg01.postmaster !== 0);
+    const continued = setTimeout(3_000).then(continueStartup);
     while ((await pg01.role()) === undefined) await pg01.ok('monitor', { probe_timeout: '1' });
-    await start;
-    writeFileSync(file, before);
+    await Promise.all([start, continued]);
     await pg01.ok('stop');
   });
 

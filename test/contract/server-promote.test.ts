@@ -68,6 +68,29 @@ describe('promoting the local PostgreSQL', () => {
   });
   afterEach(() => members.removeAll());
 
+  /** Runs the background work of a member until it has put restore_command back, as it does for a standby in need. */
+  const resumes = async (
+    { member, server }: ManagedMember,
+    command: string,
+    timeline?: number,
+  ): Promise<void> => {
+    const stop = new AbortController();
+    const standing = {
+      timeline,
+      isPrimary: true,
+      isEntitled: false,
+      isClaiming: false,
+      hasOtherPrimary: false,
+    };
+    const keeper = server.archive.run(() => standing, stop.signal);
+    try {
+      await eventually(async () => (await member.ask('SHOW restore_command')) === command);
+    } finally {
+      stop.abort();
+      await keeper;
+    }
+  };
+
   const connect = async ({ member }: ManagedMember): Promise<Client> => {
     const { socketDir: host, port } = member.options.local;
     const client = new Client({ host, port, user: 'postgres', database: 'postgres', ssl: false });
@@ -169,8 +192,11 @@ describe('promoting the local PostgreSQL', () => {
     const two = await pair();
     const archive = new Archive(two.member);
     await two.member.ask(`ALTER SYSTEM SET restore_command = '${archive.command}'`);
-    await two.server.stop('immediate', never);
-    await two.server.start(one.member.upstream, never);
+    await two.member.ask('SELECT pg_reload_conf()');
+    // A standby asks the archive when its stream breaks.
+    await eventually(async () => (await two.member.ask('SHOW restore_command')) === archive.command);
+    const sender = Number(await one.member.ask('SELECT pid FROM pg_stat_replication'));
+    await one.member.ask(`SELECT pg_terminate_backend(${sender}, 10000)`);
     await one.member.ask('CREATE TABLE later (n int)');
     await two.member.catchesUpWith(one.member);
     const earlier = archive.calls();
@@ -188,7 +214,7 @@ describe('promoting the local PostgreSQL', () => {
       else await one.member.ask(`ALTER SYSTEM SET restore_command = '${command}'`);
       await one.server.stop('immediate', never);
       await one.server.start(undefined, never);
-      assert.equal(await one.member.ask('SHOW restore_command'), command);
+      await resumes(one, command);
       await eventually(async () => (await one.member.ask(STARTUP_WAITS)) === 'RecoveryRetrieveRetryInterval');
       await archive.holdNextCall();
       const earlier = archive.calls();
@@ -204,7 +230,7 @@ describe('promoting the local PostgreSQL', () => {
       // pgcm would log a warning if it had given up waiting.
       assert.deepEqual(members.log.lines, []);
       await members.removeBarrier(one.member);
-      await eventually(async () => (await one.member.ask('SHOW restore_command')) === command);
+      await resumes(one, command, timeline);
     }
   });
 
@@ -257,9 +283,10 @@ describe('promoting the local PostgreSQL', () => {
     await promotesDespiteLongQuery(two);
   });
 
-  it('if an interrupted promotion has left restore_command disabled, the next start enables it again', async () => {
+  it('if an interrupted promotion has left restore_command disabled, it is enabled again after the next start', async () => {
     const settings = join(one.member.options.dataDirectory, 'postgresql.auto.conf');
-    for (const [paused, expected] of [
+    let timeline = 2;
+    for (const [paused, expected = ''] of [
       ['', ''],
       ["cp ''/archive/%f'' %p", "cp '/archive/%f' %p"],
       ["cp /archive/%f ''%p''", "cp /archive/%f '%p'"],
@@ -267,7 +294,9 @@ describe('promoting the local PostgreSQL', () => {
       await one.server.stop('immediate', never);
       appendFileSync(settings, `restore_command = '${PAUSED_COMMAND}${paused}'\n`);
       await one.server.start(undefined, never);
-      assert.equal(await one.member.ask('SHOW restore_command'), expected);
+      await one.server.promote(timeline, never);
+      await resumes(one, expected, timeline);
+      timeline += 1;
     }
   });
 

@@ -16,11 +16,13 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode, type PgcmError } from '../../src/domain/errors.js';
 import { PostgresServer } from '../../src/postgres/server/server.js';
 import { findProcesses, DATA_DIRECTORY_VARIABLE } from '../../src/postgres/server/processes.js';
+import { WalSpool } from '../../src/postgres/server/wal-spool.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { delayStartup } from './slow-start.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -162,19 +164,12 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal(await member.ask('SHOW restart_after_crash'), 'off');
   });
 
-  /** Makes the startup of PostgreSQL hang until the returned function is called. */
-  const delayStartup = (): (() => void) => {
-    const file = join(member.folder, 'continue');
-    member.configure(`restore_command = 'until test -e ${file}; do sleep 0.1; done; false'`);
-    return () => writeFileSync(file, '');
-  };
-
   it('pgcm limits wal_sender_timeout even if PostgreSQL starts slowly', async () => {
     member.configure('wal_sender_timeout = 60s');
-    const continueStartup = delayStartup();
+    const continueStartup = delayStartup(member.options.dataDirectory);
     await server.start(undefined, never);
     await assert.rejects(member.ask('SELECT true'), /starting up/);
-    continueStartup();
+    await continueStartup();
     await eventually(() => member.ask('SELECT true').then(Boolean, () => false));
     await server.keepSettings({ role: 'standby', from: undefined }, never);
     await eventually(async () => (await member.ask('SHOW wal_sender_timeout')) === '5s');
@@ -198,7 +193,7 @@ describe('starting and stopping the local PostgreSQL', () => {
         assert.match(error.message, new RegExp(`another program uses port ${member.upstream.port}`));
       }
       // The conflict is also reported if PostgreSQL starts slowly.
-      delayStartup();
+      delayStartup(member.options.dataDirectory);
       assert.match((await failure()).message, /another program uses port/);
     } finally {
       other.close();
@@ -217,7 +212,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('when pgcm restarts an old primary, it first archives pending WAL, and removes a leftover .history file', async () => {
+  it('when pgcm restarts an old primary, it first saves pending WAL, and removes a leftover .history file', async () => {
     const archive = join(member.folder, 'archive');
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);
@@ -226,11 +221,10 @@ describe('starting and stopping the local PostgreSQL', () => {
     const file = String(await member.ask('SELECT pg_walfile_name(pg_current_wal_lsn())'));
     await member.ask('SELECT pg_switch_wal()');
     await server.stop('immediate', never);
-    execFileSync('mkdir', [archive]);
     const history = join(member.options.dataDirectory, 'pg_wal', '00000003.history');
     writeFileSync(history, '# a placeholder\n');
     await server.start(undefined, never);
-    assert.ok(existsSync(join(archive, file)));
+    assert.ok((await (await WalSpool.of(member.options))?.names())?.includes(file));
     assert.ok(!existsSync(history));
     assert.deepEqual(members.log.lines, []);
   });

@@ -1,3 +1,4 @@
+import type { ArchiveKeeping } from '../../domain/archive.js';
 import type { BuiltInManager, ClusterManager, ClusterView, ViewAttempt } from '../../domain/cluster.js';
 import type { CoordinationStore, ListedMember, MemberReport } from '../../domain/coordination.js';
 import type { EntitlementStore } from '../../domain/entitlement.js';
@@ -18,6 +19,7 @@ import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
 import { retryForever } from '../../util/retry.js';
 import { runServices, type Service } from '../../util/service-group.js';
+import { archiveStanding } from './archive-standing.js';
 import { ControlLoop } from './control-loop.js';
 import { lacksStandby } from './cut-off.js';
 import type { Director } from './director.js';
@@ -41,7 +43,7 @@ import { withUnusableRecords } from './unusable-record.js';
 export interface NativeOptions {
   /** This member, as it appears in the member list in etcd. */
   readonly self: ListedMember;
-  readonly server: Server;
+  readonly server: Server & { readonly archive: ArchiveKeeping };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly probes: LoginProbes;
@@ -200,6 +202,10 @@ export class Native implements ClusterManager {
       disk,
       logins,
       this.#lastKnown,
+      {
+        name: 'keeping the WAL archive',
+        run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
+      },
       director === undefined
         ? running
         : {

@@ -1,37 +1,63 @@
-import { readdir, rename, rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { exec, execOk } from '../../util/exec.js';
+import { exec, execOk, type ExecOptions } from '../../util/exec.js';
+import { ifExists } from '../../util/if-exists.js';
 import type { ServerOptions } from './options.js';
-import { programOf } from './programs.js';
+import { PAUSED_COMMAND } from './settings.js';
+import { configuredValue } from './start-settings.js';
 
-/**
- * The time limit for archive_command and restore_command. pgcm runs these commands itself before it starts PostgreSQL,
- * so a command that hangs would block the start.
- */
+/** The time limit for the call of restore_command that a rewind waits for. */
 const LIMIT: Milliseconds = 10_000;
 
+/** The time limit for one background call of archive_command or restore_command. Only a call that hangs reaches it. */
+const COMMAND_LIMIT: Milliseconds = 3_600_000;
+
+/** The characters that mean nothing to a shell. Users expect %p to consist of them, and seldom quote it. */
+const PLAIN_PATH = /^[\w./+-]+$/;
+
 /**
- * Archives the complete WAL files that this member wrote as a primary and has not archived yet. This must happen before
- * this member starts as a standby, because a standby deletes these files without archiving them. The new primary does
- * not archive them either.
- * @throws PgcmError if archive_command fails, or takes too long
+ * Runs archive_command for the file `name` in `folder`.
+ * @throws PgcmError if the command fails
  */
-export async function archiveLeftWal(options: ServerOptions, signal: AbortSignal): Promise<void> {
-  const { dataDirectory } = options;
-  const folder = join(dataDirectory, 'pg_wal', 'archive_status');
-  const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.ready')).sort();
-  // Only archive_mode = on needs this function. With archive_mode = always, a standby archives these files itself.
-  if (names.length === 0 || (await settingOf(options, 'archive_mode', signal)) !== 'on') return;
-  const command = await settingOf(options, 'archive_command', signal);
-  if (command === '') return;
-  const end = monotonic() + LIMIT;
-  for (const name of names.map((one) => one.slice(0, -'.ready'.length))) {
-    const timeout = Math.max(1, end - monotonic());
-    await execOk('env', inShell(options, command, name, `pg_wal/${name}`), { signal, timeout });
-    await rename(join(folder, `${name}.ready`), join(folder, `${name}.done`));
-  }
+export async function runArchiveCommand(
+  options: ServerOptions,
+  command: string,
+  { folder, name }: { readonly folder: string; readonly name: string },
+  signal: AbortSignal,
+): Promise<void> {
+  // The error message leaves the command out, because a command can contain a password.
+  const how = { signal, timeout: COMMAND_LIMIT, what: 'archive_command' };
+  await execOk('env', inShell(options, command, name, folder, name), how);
+}
+
+/** Fetches a file from the archive. Returns undefined if restore_command fails. */
+export type Fetch = (name: string, signal: AbortSignal) => Promise<Buffer | undefined>;
+
+/**
+ * Returns undefined if restore_command is not set, or is paused.
+ * @param purpose names the temporary file, so that different tasks can fetch files at the same time
+ */
+export async function archiveReader(
+  options: ServerOptions,
+  purpose: string,
+  signal: AbortSignal,
+  timeout: Milliseconds = COMMAND_LIMIT,
+): Promise<Fetch | undefined> {
+  const command = await configuredValue(options, 'restore_command', signal);
+  if (command === undefined || command === '' || command.startsWith(PAUSED_COMMAND)) return undefined;
+  const [folder, file] = [options.stateDirectory, `restored-${purpose}`];
+  const path = join(folder, file);
+  return async (name, on) => {
+    const how: ExecOptions = { signal: on, timeout, what: 'restore_command' };
+    try {
+      await rm(path, { force: true });
+      const { status } = await exec('env', inShell(options, command, name, folder, file), how);
+      return status === 0 ? await ifExists(readFile(path)) : undefined;
+    } finally {
+      await rm(path, { force: true });
+    }
+  };
 }
 
 /** Whether restore_command can fetch this WAL file from the archive. */
@@ -40,38 +66,28 @@ export async function isInArchive(
   name: string,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const command = await settingOf(options, 'restore_command', signal);
-  if (command === '') return false;
-  // This is only a test of restore_command, so the restored file is deleted. PostgreSQL fetches it again later.
-  const path = 'pg_wal/pgcm_restored';
-  const { status } = await exec('env', inShell(options, command, name, path), { signal, timeout: LIMIT });
-  await rm(join(options.dataDirectory, path), { force: true });
-  return status === 0;
+  const fetch = await archiveReader(options, 'for-rewind', signal, LIMIT);
+  return (await fetch?.(name, signal)) !== undefined;
 }
 
-/** Returns the arguments for `env` that run a command as PostgreSQL would: in a shell, with %p and %f replaced. */
+/**
+ * Returns the arguments for `env` that run a command as PostgreSQL would: in a shell in the data directory, with %p, %f
+ * and %r replaced. If a shell would misread the path of `folder`, the command runs in that folder instead.
+ */
 function inShell(
   { dataDirectory }: ServerOptions,
   command: string,
   name: string,
-  path: string,
+  folder: string,
+  file: string,
 ): readonly string[] {
-  const values: Readonly<Record<string, string>> = { '%p': path, '%f': name, '%%': '%' };
-  return ['-C', dataDirectory, 'sh', '-c', command.replace(/%[pf%]/g, (key) => values[key] ?? key)];
-}
-
-/** The value that PostgreSQL would use for the setting `name` if it were started now. */
-async function settingOf(options: ServerOptions, name: string, signal: AbortSignal): Promise<string> {
-  const program = await programOf(options, 'postgres');
-  const args = [...startArguments(options), '-C', name];
-  const { stdout } = await execOk(program, args, { signal, timeout: LIMIT });
-  return stdout.trim();
-}
-
-/**
- * The command-line arguments for starting PostgreSQL. They name only the data directory and the configuration file.
- * Other settings belong in configuration files, because a reload cannot change a setting given on the command line.
- */
-export function startArguments({ dataDirectory, configFile }: ServerOptions): readonly string[] {
-  return ['-D', dataDirectory, ...(configFile === '' ? [] : ['-c', `config_file=${configFile}`])];
+  const [cwd, path] = PLAIN_PATH.test(folder) ? [dataDirectory, join(folder, file)] : [folder, file];
+  // With this value of %r, a command that cleans up the archive removes nothing.
+  const values: Readonly<Record<string, string>> = {
+    '%p': path,
+    '%f': name,
+    '%r': '0'.repeat(24),
+    '%%': '%',
+  };
+  return ['-C', cwd, 'sh', '-c', command.replace(/%[pfr%]/g, (key) => values[key] ?? key)];
 }

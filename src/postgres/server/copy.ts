@@ -8,6 +8,7 @@ import { withEither } from '../../util/deadline.js';
 import { checkSameCluster } from './compare.js';
 import { conninfoTo } from './conninfo.js';
 import { readControlFile } from './control-file.js';
+import { saveLeftWal } from './left-wal.js';
 import type { ServerOptions } from './options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
 import { outerFoldersOf, placeFor, type OuterFolders } from './outer-folders.js';
@@ -77,6 +78,7 @@ async function checkOldData(
   if (unfinished !== undefined) return;
   const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   checkSameCluster(options, control.systemIdentifier, systemIdentifier, from);
+  await saveLeftWal(options, signal);
   await saveConfiguration(options);
 }
 

@@ -13,7 +13,7 @@ import { historyName, parseTimelineHistory, walFileName } from './timeline-histo
  * The content of a history file that only reserves a timeline number. The file holds just a comment. Because it lists
  * no parent timeline, no member can switch to the reserved timeline.
  */
-const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
+export const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
 
 /** The WAL page size in all standard builds of PostgreSQL. */
 const WAL_PAGE_SIZE = 8_192n;
@@ -60,6 +60,23 @@ export async function removeUnfitHistories(
     removed.push(timeline);
   }
   return removed;
+}
+
+/** The parent timeline that the text of a history file names. Undefined for a placeholder. */
+export function parentIn(text: string): number | undefined {
+  const [, parent] = [...text.matchAll(/^\s*(\d+)\s/gm)].at(-1) ?? [];
+  return parent === undefined ? undefined : Number(parent);
+}
+
+/**
+ * Rebuilds the history file of an ancestor. A history file begins with a copy of its parent's, so the result is what
+ * PostgreSQL wrote, byte for byte.
+ * @param text the history file of a later timeline
+ * @returns undefined if `timeline` is not an ancestor
+ */
+export function ancestorHistory(text: string, timeline: number): string | undefined {
+  const at = new RegExp(`^[ \\t]*${timeline}\\s`, 'm').exec(text)?.index;
+  return at === undefined ? undefined : text.slice(0, at).replace(/\n\n$/, '\n');
 }
 
 async function timelinesIn(folder: string): Promise<readonly number[]> {

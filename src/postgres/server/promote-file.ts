@@ -8,6 +8,7 @@ import { isStarting, withConnection } from '../client/connection.js';
 import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, sendSignal } from './processes.js';
+import { pauseForPromotionInFile } from './restore-command.js';
 import { readSettings } from './settings.js';
 import { whyDied } from './startup-log.js';
 
@@ -31,6 +32,7 @@ export async function promoteByFile(
     );
   }
   await reserveTimelines(dataDirectory, timeline);
+  await pauseForPromotionInFile(options, signal);
   await writeFile(join(dataDirectory, 'promote'), '');
   await runWithDeadline(what, limit, signal, async (on) => {
     do {

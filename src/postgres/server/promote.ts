@@ -20,12 +20,7 @@ import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
 import { promoteByFile } from './promote-file.js';
 import { checkFork, guardPromotion } from './promotion-guards.js';
-import {
-  isRestoreCommandPaused,
-  isStartupIdle,
-  pauseRestoreCommand,
-  resumeRestoreCommand,
-} from './restore-command.js';
+import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
@@ -118,9 +113,7 @@ const BARRIER_LIMIT: Milliseconds = 10_000;
 const BARRIER_POLL_INTERVAL: Milliseconds = 50;
 
 /**
- * Does the two steps of a promotion that are not urgent:
- * - Re-enables restore_command, which `promote` has disabled.
- * - Starts the first checkpoint. pg_rewind needs this checkpoint before it can use the new primary as its source.
+ * Starts the first checkpoint after a promotion. pg_rewind needs it before it can use the new primary as its source.
  *
  * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
  * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. Commits continue
@@ -137,7 +130,6 @@ export async function finishPromotion({ local }: ServerOptions, signal: AbortSig
       if (row?.['synchronous_standby_names'] !== barrier || monotonic() > end) break;
       if ((await sleep(BARRIER_POLL_INTERVAL, on)) === 'aborted') return;
     }
-    await resumeRestoreCommand(connection);
     await connection.query('CHECKPOINT');
   });
 }
@@ -149,12 +141,13 @@ async function isPrimary(connection: Connection): Promise<boolean> {
 
 /** If restore_command stays enabled, the promotion is slower, but just as safe. So a timeout here is only a warning. */
 async function disableRestoreCommand(
-  { member, logFile }: ServerOptions,
+  options: ServerOptions,
   connection: Connection,
   log: Log,
   signal: AbortSignal,
 ): Promise<void> {
-  if (!(await pauseRestoreCommand(connection))) return;
+  if (!(await pauseForPromotion(options, connection, log))) return;
+  const { member, logFile } = options;
   const warn = (why: string): void =>
     log.warn(
       events.postgresWarning,

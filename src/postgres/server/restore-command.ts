@@ -1,27 +1,71 @@
-import { textOf, type Connection, type Row } from '../client/connection.js';
-import { PAUSED_COMMAND, quoteText, setWhileRunning } from './settings.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import { sqlState, textOf, type Connection } from '../client/connection.js';
+import { Pauses, type Pausable } from './archive-pauses.js';
+import type { ServerOptions } from './options.js';
+import { findPostmaster, sendSignal } from './processes.js';
+import { PAUSED_COMMAND } from './settings.js';
+import { configuredValue } from './start-settings.js';
+
+const NAMES = ['restore_command', 'archive_mode', 'archive_library'] as const;
+const IN_USE = `SELECT ${NAMES.map((name) => `current_setting('${name}', true) AS ${name}`).join(', ')}`;
 
 /**
- * Replaces restore_command with the shell command `false`, to speed up a promotion. During a promotion, PostgreSQL runs
- * restore_command several times, to look for later timelines. With some backup tools, each call takes one second.
+ * Cuts a standby off from the WAL archive for its promotion. `ArchiveKeeper` ends the pauses after the confirmation.
+ * - PostgreSQL would run restore_command several times to look for later timelines, and each call can take a second.
+ * - PostgreSQL would archive the new history file at once. If the promotion then failed, this file would lead every
+ *   restore to an abandoned timeline.
  *
- * pgcm writes the replacement to postgresql.auto.conf. If the real command is set in the same file, it would be lost.
- * So pgcm keeps the real command as a shell comment: `false # ... <real command>`. This way, `resumeRestoreCommand` can
- * put the real command back, even if pgcm was killed during the promotion.
- * @returns true if the command is now replaced, and false if restore_command is not set
+ * The promotion need not wait for the second pause: the postmaster reloads before it starts the archiver, and a running
+ * archiver reloads before each file. A promotion without the pauses loses no commit, so a failure is only a warning.
+ * @returns true if the caller should wait for the pause of restore_command
  */
-export async function pauseRestoreCommand(connection: Connection): Promise<boolean> {
-  // Querying pg_settings is slow, so first use SHOW to check whether restore_command is set at all.
-  const [shown] = await connection.query('SHOW restore_command');
-  if (textOf(shown?.['restore_command']) === '') return false;
-  const row = await commandOf(connection);
-  const command = textOf(row?.['setting']);
-  if (command === '') return false;
-  if (!command.startsWith(PAUSED_COMMAND)) {
-    const kept = row?.['is_own'] === true ? command : '';
-    await setWhileRunning(connection, { restore_command: PAUSED_COMMAND + kept });
+export async function pauseForPromotion(
+  { member, dataDirectory, logFile }: ServerOptions,
+  connection: Connection,
+  log: Log,
+): Promise<boolean> {
+  const [row] = await connection.query(IN_USE);
+  const names = toPause(NAMES.map((name) => textOf(row?.[name])));
+  if (names.length === 0) return false;
+  const pauses = await Pauses.read(dataDirectory);
+  for (const name of names) pauses.pause(name);
+  let why: string;
+  try {
+    await pauses.alter(connection);
+    const applied = await connection.query('SELECT 1 FROM pg_file_settings WHERE applied LIMIT 1');
+    if (applied.length > 0) return names.includes('restore_command');
+    why = 'PostgreSQL ignores reloads, because a configuration file has an error';
+  } catch (error) {
+    if (sqlState(error) === undefined) throw error;
+    why = describeError(error);
   }
-  return true;
+  const text = `pgcm could not disable ${names.join(' and ')} on ${member}: ${why}. The promotion continues. Run: tail ${logFile}`;
+  log.warn(events.postgresWarning, {}, text);
+  return false;
+}
+
+/** Like `pauseForPromotion`, for a PostgreSQL that accepts no connections yet. */
+export async function pauseForPromotionInFile(options: ServerOptions, signal: AbortSignal): Promise<void> {
+  const values = await Promise.all(NAMES.map((name) => configuredValue(options, name, signal)));
+  const pauses = await Pauses.read(options.dataDirectory);
+  for (const name of toPause(values)) pauses.pause(name);
+  await writeAndReload(options, pauses);
+}
+
+/** Carries out the changes for a PostgreSQL that accepts no connections yet. */
+export async function writeAndReload({ dataDirectory }: ServerOptions, pauses: Pauses): Promise<void> {
+  const postmaster = (await pauses.write()) ? await findPostmaster(dataDirectory) : undefined;
+  if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');
+}
+
+/** Takes the values of NAMES. */
+function toPause([restore = '', mode = 'off', library = '']: readonly (string | undefined)[]): Pausable[] {
+  const names: Pausable[] = restore === '' ? [] : ['restore_command'];
+  if (mode !== 'off') names.push('archive_command');
+  if (mode !== 'off' && library !== '') names.push('archive_library');
+  return names;
 }
 
 /** True once PostgreSQL has loaded the replacement. The startup process may load it later: see `isStartupIdle`. */
@@ -43,26 +87,4 @@ export async function isStartupIdle(connection: Connection): Promise<boolean> {
      ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryPause', 'RecoveryApplyDelay')`,
   );
   return busy.length === 0;
-}
-
-export async function resumeRestoreCommand(connection: Connection): Promise<void> {
-  const command = textOf((await commandOf(connection))?.['setting']);
-  if (!command.startsWith(PAUSED_COMMAND)) return;
-  const kept = command.slice(PAUSED_COMMAND.length);
-  // If `kept` is empty, the real command is in postgresql.conf. RESET makes PostgreSQL use that command again.
-  const change = kept === '' ? 'RESET restore_command' : `SET restore_command = ${quoteText(kept)}`;
-  await connection.query(`ALTER SYSTEM ${change}`);
-  await connection.query('SELECT pg_reload_conf()');
-}
-
-/**
- * Reads restore_command from pg_settings. Returns undefined on PostgreSQL 13 and older. In those versions, changing the
- * setting requires a restart, so pgcm leaves it alone.
- */
-async function commandOf(connection: Connection): Promise<Row | undefined> {
-  const [row] = await connection.query(
-    `SELECT setting, sourcefile LIKE '%postgresql.auto.conf' AS is_own
-     FROM pg_settings WHERE name = 'restore_command' AND context = 'sighup'`,
-  );
-  return row;
 }

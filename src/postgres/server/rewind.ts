@@ -11,6 +11,7 @@ import { checkSameCluster, compareEnd, endOf, filesWith } from './compare.js';
 import { conninfoTo } from './conninfo.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
 import { removeDurably } from './files.js';
+import { forgetSourceStatus, saveLeftWal } from './left-wal.js';
 import type { ServerOptions } from './options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal } from './primary-wal.js';
@@ -42,6 +43,7 @@ const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
  */
 export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
+  await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);
   const control = await ensureCleanShutdown(options, primary, from, signal);
   await saveConfiguration(options);
@@ -50,6 +52,7 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
   const isChanged = await checkResult(options, from, primary, control, output, signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
+  await forgetSourceStatus(options, signal);
   if (isChanged) await checkWal(options, from, primary, signal);
   await markFinished(options);
 }

@@ -20,6 +20,7 @@ import { LogOnce } from '../../util/log-once.js';
 import { SpareConnection, withConnection, type Session } from '../client/connection.js';
 import { KeptConnection } from '../client/kept-connection.js';
 import { ifExists } from '../../util/if-exists.js';
+import { ArchiveKeeper } from './archive-keeper.js';
 import { compare } from './compare.js';
 import { copy } from './copy.js';
 import { create, prepareRunning } from './create.js';
@@ -45,6 +46,7 @@ const LOOK_LIMIT: Milliseconds = 2_000;
 
 /** Starts, stops, promotes and repairs the local PostgreSQL. */
 export class PostgresServer implements Server {
+  readonly archive: ArchiveKeeper;
   readonly #options: ServerOptions;
   readonly #log: Log;
   /**
@@ -66,6 +68,7 @@ export class PostgresServer implements Server {
   constructor(options: ServerOptions, log: Log) {
     this.#options = options;
     this.#log = log;
+    this.archive = new ArchiveKeeper(options, log);
     this.#spare = new SpareConnection(options.local);
     this.#checking = new KeptConnection(options.local, () => undefined);
     this.#recovery = new RecoveryWatch(options);
@@ -124,7 +127,7 @@ export class PostgresServer implements Server {
     signal: AbortSignal,
   ): Promise<void> {
     await this.#endOrphans(signal);
-    await copy(this.#options, from, onProgress, signal);
+    await this.archive.during(() => copy(this.#options, from, onProgress, signal));
   }
 
   async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
@@ -169,7 +172,7 @@ export class PostgresServer implements Server {
 
   async rewind(from: Upstream, signal: AbortSignal): Promise<void> {
     await this.#endOrphans(signal);
-    await rewind(this.#options, from, signal);
+    await this.archive.during(() => rewind(this.#options, from, signal));
   }
 
   async keepSlots(
@@ -206,7 +209,7 @@ export class PostgresServer implements Server {
       );
     }
     await forgetNew(this.#options);
-    const acceptsConnections = await start(this.#options, from, this.#log, signal);
+    const acceptsConnections = await this.archive.during(() => start(this.#options, from, this.#log, signal));
     // After a slow start, `keepSettings` does this.
     if (acceptsConnections) await withConnection(local, local.timeout, signal, capWalTimeouts);
     await removeLeftData(this.#options);
@@ -224,7 +227,7 @@ export class PostgresServer implements Server {
   }
 
   follow(from: Upstream, signal: AbortSignal): Promise<void> {
-    return follow(this.#options, from, this.#log, signal);
+    return this.archive.during(() => follow(this.#options, from, this.#log, signal));
   }
 
   keepReady(): void {
@@ -232,7 +235,9 @@ export class PostgresServer implements Server {
   }
 
   async promote(timeline: number, signal: AbortSignal): Promise<bigint> {
-    const position = await promote(this.#options, timeline, this.#log, signal, this.#spare.take());
+    const position = await this.archive.during(() =>
+      promote(this.#options, timeline, this.#log, signal, this.#spare.take()),
+    );
     this.#finishing.abort();
     this.#finishing = new AbortController();
     void this.#finish(this.#finishing.signal);

@@ -54,39 +54,37 @@ export async function makeStandby(
   await replaceDurably(join(data, 'standby.signal'), '');
 }
 
-/** The settings in postgresql.auto.conf that are in the form in which ALTER SYSTEM and pgcm write them. */
+/** The settings in postgresql.auto.conf. The last line with a name wins, as in PostgreSQL. */
 export async function readSettings(data: string): Promise<Settings> {
   const text = (await ifExists(readFile(join(data, 'postgresql.auto.conf'), 'utf8'))) ?? '';
-  const lines = [...text.matchAll(/^([\w.]+) = '(.*)'$/gm)];
+  const lines = [...text.matchAll(/^[ \t]*([\w.]+)[ \t=]+(?:'((?:[^'\\\n]|\\.|'')*)'|([^\s#'=]+))/gm)];
   return Object.fromEntries(
-    lines.map(([, name = '', value = '']) => [name, value.replace(/\\(.)|'(')/g, '$1$2')]),
+    lines.map(([, name = '', quoted = '', plain]) => [
+      name.toLowerCase(),
+      plain ?? quoted.replace(/\\(.)|'(')/g, '$1$2'),
+    ]),
   );
 }
 
 /**
  * Changes postgresql.auto.conf, which overrides the other configuration files. Call this only while PostgreSQL is
- * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time.
+ * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time. Undefined removes a setting.
  */
-export async function writeSettings(data: string, settings: Settings): Promise<void> {
+export async function writeSettings(data: string, settings: Partial<Settings>): Promise<void> {
   const file = join(data, 'postgresql.auto.conf');
   const old = (await ifExists(readFile(file, 'utf8'))) ?? '';
-  const lines = old.split('\n').map(resumeCommand);
-  const kept = lines.filter((line) => line !== '' && !(nameIn(line) in settings));
-  const ours = Object.entries(settings).map(([name, value]) => `${name} = ${quoteSetting(value)}`);
+  const kept = old.split('\n').filter((line) => line !== '' && !(nameIn(line) in settings));
+  const ours = Object.entries(settings).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${name} = ${quoteSetting(value)}`],
+  );
   await replaceDurably(file, `${[...kept, ...ours].join('\n')}\n`);
 }
 
 /**
- * During a promotion, pgcm disables restore_command by prepending this prefix (see restore-command.ts). The prefix
- * contains no characters that need escaping.
+ * During a start or a promotion, pgcm disables restore_command by prepending this prefix (see archive-pauses.ts).
+ * Other releases of pgcm look for the same text.
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
-
-/** Re-enables the user's restore_command, which is left disabled if pgcm is killed during a promotion. */
-function resumeCommand(line: string): string {
-  const wasEmpty = line.endsWith(`'${PAUSED_COMMAND}'`);
-  return wasEmpty ? '' : line.replace(`'${PAUSED_COMMAND}`, "'");
-}
 
 /** Changes settings with ALTER SYSTEM, and requests a reload. Does not wait for the new values to take effect. */
 export async function setWhileRunning(connection: Session, settings: Settings): Promise<void> {

@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exec } from '../../util/exec.js';
-import { startArguments } from './archive.js';
 import { LIMIT_NAMES, type DataControlFile } from './control-file.js';
 import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
@@ -62,4 +61,12 @@ export async function configuredValue(
   const args = [...startArguments(options), '-C', name];
   const { status, stdout } = await exec(program, args, { signal, timeout: options.local.timeout });
   return status === 0 ? stdout.trim() : undefined;
+}
+
+/**
+ * The command-line arguments for starting PostgreSQL. They name only the data directory and the configuration file.
+ * Other settings belong in configuration files, because a reload cannot change a setting given on the command line.
+ */
+export function startArguments({ dataDirectory, configFile }: ServerOptions): readonly string[] {
+  return ['-D', dataDirectory, ...(configFile === '' ? [] : ['-c', `config_file=${configFile}`])];
 }

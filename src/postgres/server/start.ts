@@ -3,16 +3,15 @@ import { open, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env, geteuid } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
-import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { events } from '../../domain/events.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
-import { archiveLeftWal, startArguments } from './archive.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
+import { prepareArchive } from './left-wal.js';
 import type { ServerOptions } from './options.js';
 import {
   findProcess,
@@ -24,7 +23,7 @@ import {
 } from './processes.js';
 import { programOf } from './programs.js';
 import { makeStandby, type Settings } from './settings.js';
-import { startSettings } from './start-settings.js';
+import { startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from './state-files.js';
 
@@ -125,18 +124,8 @@ async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<vo
 async function prepareWal(options: ServerOptions, log: Log, signal: AbortSignal): Promise<void> {
   const { dataDirectory, binDir, local } = options;
   const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  await prepareArchive(options, control, log, signal);
   await removeUnfitHistories(dataDirectory, control);
-  try {
-    await archiveLeftWal(options, signal);
-  } catch (error) {
-    if (signal.aborted) throw error;
-    log.warn(
-      events.postgresWarning,
-      { error: describeError(error) },
-      'pgcm could not archive some WAL files that this member wrote as the primary. PostgreSQL may now delete them, ' +
-        'which would leave a gap in the archive. Take a new base backup',
-    );
-  }
 }
 
 /**

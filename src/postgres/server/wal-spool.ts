@@ -25,6 +25,14 @@ export class WalSpool {
     this.folder = join(spoolRoot(options), systemIdentifier);
   }
 
+  /** The spool for the cluster whose data is in the data directory. Undefined if there is no data. */
+  static async of(options: Place & Pick<ServerOptions, 'dataDirectory'>): Promise<WalSpool | undefined> {
+    // The control file begins with the system identifier.
+    const control = await ifExists(readFile(join(options.dataDirectory, 'global', 'pg_control')));
+    if (control === undefined || control.length < 8) return undefined;
+    return new WalSpool(options, control.readBigUInt64LE().toString());
+  }
+
   static async all(options: Place): Promise<readonly WalSpool[]> {
     const names = (await ifExists(readdir(spoolRoot(options)))) ?? [];
     return names.filter((name) => /^\d+$/.test(name)).map((name) => new WalSpool(options, name));

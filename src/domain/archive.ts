@@ -1,0 +1,20 @@
+/** What etcd says about this member, as far as it matters for the WAL archive. */
+export interface ArchiveStanding {
+  /** The timeline of the confirmed primary. Undefined if etcd has no record that can be trusted. */
+  readonly timeline: number | undefined;
+  readonly isPrimary: boolean;
+  /** Whether this member may be promoted. */
+  readonly isEntitled: boolean;
+  /** Whether a promotion of this member is under way. */
+  readonly isClaiming: boolean;
+  /** Whether another member works as the confirmed primary. */
+  readonly hasOtherPrimary: boolean;
+}
+
+export interface ArchiveKeeping {
+  /**
+   * Looks after the WAL archive until the signal is aborted.
+   * @param standing returns undefined until etcd has been read
+   */
+  run(standing: () => ArchiveStanding | undefined, signal: AbortSignal): Promise<void>;
+}

@@ -34,6 +34,7 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     isShared: true,
     healthCheck: (timeout, signal) => ask(signal, (api) => api.healthCheck(timeout, signal)),
     inspect: (timeout, signal) => ask(signal, (api) => api.inspect(timeout, signal)),
+    unloggedTables: (timeout, signal) => ask(signal, (api) => api.unloggedTables(timeout, signal)),
     recordSeen: (timeout, signal) => ask(signal, (api) => api.recordSeen(timeout, signal)),
     pause: (order, mandate, signal) => ask(signal, (api) => api.pause(order, mandate, signal)),
     resume: (target, timeout, mandate, signal) =>

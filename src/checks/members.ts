@@ -2,7 +2,7 @@ import type { Member } from '../domain/cluster.js';
 import type { WalSender } from '../domain/inspection.js';
 import type { Finding, PublishedMember } from '../domain/switchover.js';
 import { forbids } from './findings/finding.js';
-import { labelOf, topologyOf, valueOf, type Facts, type NodeFacts } from './observe.js';
+import { isNative, labelOf, topologyOf, valueOf, type Facts, type NodeFacts } from './observe.js';
 
 export interface MemberStatus {
   readonly name: string;
@@ -83,9 +83,12 @@ function writers({ nodes }: Facts): readonly NodeFacts[] {
 /** What is wrong with the members. */
 export function memberFindings(facts: Facts): readonly Finding[] {
   const members = membersOf(facts);
+  const native = isNative(facts);
   const findings = members.flatMap((member) => {
-    const text = whatIsWrong(member);
-    const wayOut = 'see the status of the cluster manager, and the log of PostgreSQL on this member';
+    const text = whatIsWrong(member, native);
+    const wayOut = native
+      ? 'for the reason, run on this member: journalctl --unit pgcm-supervise'
+      : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
     return text === undefined ? [] : [forbids('member-down', member.name, text, wayOut)];
   });
   const writable = writers(facts).map(labelOf);
@@ -103,7 +106,12 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   return findings;
 }
 
-function whatIsWrong({ online, role, streaming, timeline }: MemberStatus): string | undefined {
+function whatIsWrong(
+  { online, role, streaming, timeline }: MemberStatus,
+  native: boolean,
+): string | undefined {
+  if (online === false && native)
+    return 'this member is offline: its pgcm supervise is down, or cannot write to etcd';
   if (online === false) return 'the cluster manager reports this member as offline';
   if (role === 'stopped') return 'PostgreSQL on this member is stopped';
   if (role !== 'standby' || streaming !== false) return undefined;

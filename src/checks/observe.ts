@@ -1,5 +1,6 @@
+import type { Checkup, EtcdAlarms } from '../domain/checkup.js';
 import type { Topology } from '../domain/cluster.js';
-import type { Coordination, CoordinationStore } from '../domain/coordination.js';
+import type { Coordination, CoordinationStore, MemberReport } from '../domain/coordination.js';
 import type { EntitlementReading, EntitlementStore } from '../domain/entitlement.js';
 import { describeError, hasCode } from '../domain/errors.js';
 import type { NodeInspection } from '../domain/inspection.js';
@@ -78,6 +79,8 @@ export interface Facts {
   readonly coordination: Answer<Pick<Coordination, 'reports'>>;
   /** The number of voting etcd members. */
   readonly voters: Answer<number>;
+  /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */
+  readonly alarms: Answer<readonly string[]>;
 }
 
 /** The nodes and etcd stores that `observe()` reads. Stores that are left out are not read. */
@@ -90,7 +93,8 @@ export interface Sources {
   readonly lockView?: Pick<LockView, 'owner'>;
   readonly requests?: Pick<PauseRequests, 'read'>;
   readonly entitlements?: Pick<EntitlementStore, 'read'>;
-  readonly coordination?: Pick<CoordinationStore, 'read'>;
+  readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
+  readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<number> };
 }
 
@@ -111,7 +115,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     store: S | undefined,
     work: (store: S, on: AbortSignal) => Promise<T>,
   ): Promise<Answer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
-  const answers = await Promise.all([
+  const [alarms, ...answers] = await Promise.all([
+    read(sources.alarms, (store, on) => store.list(on)),
     askNodes(sources.apis, timeouts, signal),
     read(sources.routes, (store, on) => store.read(on)),
     read(sources.topology, (store, on) => store.read(on)),
@@ -126,7 +131,20 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
   ]);
   const [nodes, route, topology, proxies, seen, history, lock, request, entitlement, coordination, voters] =
     answers;
-  return { nodes, route, topology, proxies, seen, history, lock, request, entitlement, coordination, voters };
+  return {
+    nodes,
+    route,
+    topology,
+    proxies,
+    seen,
+    history,
+    lock,
+    request,
+    entitlement,
+    coordination,
+    voters,
+    alarms,
+  };
 }
 
 /**
@@ -165,7 +183,8 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
   return { api, name: valueOf(inspection)?.node || (valueOf(health)?.node ?? ''), health, inspection };
 }
 
-async function ask<T>(
+/** Runs one query with a deadline. Throws only if the caller aborts. */
+export async function ask<T>(
   work: ((signal: AbortSignal) => Promise<T>) | undefined,
   whom: string,
   timeout: Milliseconds,
@@ -249,6 +268,25 @@ export function whyNoApi({ nodes }: Facts): string {
 export function topologyOf({ nodes }: Facts): Topology | undefined {
   const seen = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.topology ?? []);
   return seen.find(({ quorum }) => quorum) ?? seen[0];
+}
+
+export function checkupOf({ inspection }: NodeFacts): Checkup | undefined {
+  return valueOf(inspection)?.checkup;
+}
+
+/** The report that a member has written to etcd. There is one only if pgcm runs PostgreSQL. */
+export function reportOf({ coordination }: Facts, member: string): MemberReport | undefined {
+  return valueOf(coordination)?.reports.find(({ name }) => name === member);
+}
+
+/** Whether pgcm itself is the cluster manager. Advice about another one would then be wrong. */
+export function isNative(facts: Facts): boolean {
+  const name = managerName(facts);
+  if (name !== undefined) return name === 'native';
+  // `pgcm status` asks for no health checks. Only the native cluster manager sets `provenRoutes`.
+  const topology = topologyOf(facts);
+  if (topology !== undefined) return topology.provenRoutes === true;
+  return (valueOf(facts.coordination)?.reports ?? []).length > 0;
 }
 
 /** The components that a health check reports, apart from the cluster manager. */

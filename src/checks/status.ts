@@ -1,12 +1,14 @@
 import type { Obstacle } from '../domain/inspection.js';
 import type { Route } from '../domain/route.js';
 import type { FoundLock } from '../domain/stores.js';
-import type { PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from '../domain/switchover.js';
+import type { Finding, PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from '../domain/switchover.js';
 import { statusFindings } from './findings/all.js';
 import { describeFinding } from './findings/finding.js';
 import { obstaclesOf } from './findings/manager.js';
 import { vanishedProxies } from './findings/proxies.js';
 import type { Milliseconds } from '../domain/time.js';
+import { monotonic } from '../util/clock.js';
+import { sleep } from '../util/deadline.js';
 import { membersOf, type MemberStatus } from './members.js';
 import {
   labelOf,
@@ -56,27 +58,79 @@ export function isWell({ wrong, unknown }: ClusterStatus): boolean {
 /** How many switchovers `pgcm status` shows. */
 const SWITCHOVERS_SHOWN = 5;
 
+export interface StatusTimeouts extends Timeouts {
+  /** How long to keep looking while every problem is of a kind that often ends by itself. By default, not at all. */
+  readonly settle?: Milliseconds;
+}
+
+/**
+ * A healthy cluster has these problems for a moment, above all after a switchover: the standbys connect to the new
+ * primary, commits wait while one of them becomes promotable, and the reports in etcd follow.
+ */
+const PASSING: ReadonlySet<string> = new Set([
+  'commits-wait',
+  'no-sync-standby',
+  'member-down',
+  'outdated-report',
+  'unfit',
+  'not-checked',
+]);
+
+const SETTLE_INTERVAL: Milliseconds = 250;
+
+/** For this long after a promotion, a standby may need pg_rewind. The wait is then PROMOTION_PATIENCE times as long. */
+const AFTER_PROMOTION: Milliseconds = 15_000;
+const PROMOTION_PATIENCE = 3;
+
+async function observeUntilSettled(
+  sources: Sources,
+  { settle = 0, ...timeouts }: StatusTimeouts,
+  now: () => Date,
+  signal: AbortSignal,
+): Promise<{ readonly facts: Facts; readonly findings: readonly Finding[] }> {
+  const [began, date] = [monotonic(), now().getTime()];
+  for (;;) {
+    const facts = await observe(sources, timeouts, signal);
+    const findings = statusFindings(facts, (run) => hasEnded(run, facts));
+    const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;
+    const isOver = monotonic() - began >= settle * (isRecent ? PROMOTION_PATIENCE : 1);
+    if (isOver || !mayPass(facts, findings)) return { facts, findings };
+    await sleep(SETTLE_INTERVAL, signal);
+  }
+}
+
+/** Whether something is amiss, and all of it often ends by itself. A PostgreSQL that does not answer may be restarting. */
+function mayPass(facts: Facts, findings: readonly Finding[]): boolean {
+  if (silentNodes(facts).length + silentInEtcd(facts).length > 0) return false;
+  const problems = findings.filter(({ weight }) => weight !== 'notice');
+  const isUnknown = facts.nodes.some(({ inspection }) => (valueOf(inspection)?.problems ?? []).length > 0);
+  return (isUnknown || problems.length > 0) && problems.every(({ kind }) => PASSING.has(kind));
+}
+
 /** Collects everything that `pgcm status` shows. `now` returns the wall-clock time. */
 export async function clusterStatus(
   sources: Sources,
-  timeouts: Timeouts,
+  timeouts: StatusTimeouts,
   now: () => Date,
   signal: AbortSignal,
 ): Promise<ClusterStatus> {
-  const facts = await observe(sources, timeouts, signal);
+  const { facts, findings } = await observeUntilSettled(sources, timeouts, now, signal);
   const certificates = certificatesOf(sources, facts);
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
   return {
     takenAt: now().toISOString(),
     wrong: [
-      ...statusFindings(facts, (run) => hasEnded(run, facts)).map(describeFinding),
+      ...findings.filter(({ weight }) => weight !== 'notice').map(describeFinding),
       ...certificates
         .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
         .map(describeExpiry),
     ],
     unknown: unknownIn(facts),
-    notes: notesAbout(facts),
+    notes: [
+      ...notesAbout(facts),
+      ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
+    ],
     route: routeOf(facts),
     members: membersOf(facts),
     proxies: valueOf(facts.proxies)?.proxies,

@@ -5,6 +5,7 @@ import type { ConfigOf } from '../config/options.js';
 import { managerName } from '../checks/observe.js';
 import { events } from '../domain/events.js';
 import { managerLog } from '../domain/log.js';
+import { etcdAlarms } from '../etcd/alarms.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
 import { EtcdFailoverLock } from '../etcd/stores/lock.js';
@@ -22,6 +23,7 @@ import type { Command, CommandContext } from './context.js';
 import {
   apiEndpoints,
   apiIdentity,
+  coordinationStore,
   openEtcd,
   pauseRequests,
   proxyRegistry,
@@ -61,6 +63,8 @@ export async function runFailover(
       proxies: proxyRegistry(etcd, followed, log),
       topology: topologyStore(etcd, followed, log),
       history: new EtcdHistoryStore(etcd),
+      coordination: coordinationStore(etcd, config, log),
+      alarms: etcdAlarms(etcd),
     },
     switchoverOptions(config),
     { id: randomUUID(), host: hostname(), pid, since: new Date().toISOString() },

@@ -1,4 +1,5 @@
 import { EtcdAdmin } from '../etcd/admin.js';
+import { etcdAlarms } from '../etcd/alarms.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
 import { nodeApi } from '../grpc/client.js';
@@ -18,6 +19,9 @@ import {
   topologyStore,
 } from './parts.js';
 
+/** How long, in milliseconds, a problem that often ends by itself must last before it is reported. */
+const SETTLE_TIME = 3_000;
+
 export const run: Command<'status'> = async ({ config, log, signal, stdout }) => {
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
@@ -35,9 +39,10 @@ export const run: Command<'status'> = async ({ config, log, signal, stdout }) =>
         entitlements: entitlementStore(etcd, config, log),
         coordination: coordinationStore(etcd, config, log),
         etcdMembers: new EtcdAdmin(etcd),
+        alarms: etcdAlarms(etcd),
         apis,
       },
-      { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
+      { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'], settle: SETTLE_TIME },
       () => new Date(),
       signal,
     );

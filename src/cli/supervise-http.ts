@@ -3,12 +3,19 @@ import type { Bouncer } from '../domain/bouncer.js';
 import type { Log } from '../domain/log.js';
 import type { Metric } from '../domain/metrics.js';
 import type { HistoryFeed } from '../domain/stores.js';
+import { etcdAlarms } from '../etcd/alarms.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { pauseMetrics } from '../pgbouncer/pausing/metrics.js';
 import type { Service } from '../util/service-group.js';
 import type { Certificates } from '../util/certificates.js';
 import type { Vitals } from '../util/vitals.js';
 import { BouncerWatch } from '../node/bouncer-watch.js';
+import {
+  alarmMetric,
+  checkupMetrics,
+  CheckupWatch,
+  type CheckupWatchOptions,
+} from '../node/checkup-watch.js';
 import type { ClusterWatch } from '../node/cluster-watch.js';
 import type { SuperviseDaemon } from '../node/daemon.js';
 import { HistoryWatch } from '../node/history-watch.js';
@@ -30,7 +37,8 @@ export interface SuperviseHttpParts {
     ConfigOf<'supervise'>,
     'http-address' | 'max-replica-lag' | 'etcd-timeout' | 'pgbouncer-timeout'
   >;
-  readonly etcd: Pick<Etcd, 'heardAt'>;
+  readonly etcd: Pick<Etcd, 'heardAt' | 'call'>;
+  readonly local: Omit<NonNullable<CheckupWatchOptions['local']>, 'postgres'>;
   readonly history: HistoryFeed;
   readonly vitals: Vitals;
   readonly version: string;
@@ -45,7 +53,10 @@ export interface SuperviseHttp {
   readonly listening: Promise<unknown>;
 }
 
-export interface RemoteHttpParts extends Omit<SuperviseHttpParts, 'config' | 'bouncers' | 'daemon'> {
+export interface RemoteHttpParts extends Omit<
+  SuperviseHttpParts,
+  'config' | 'bouncers' | 'daemon' | 'local'
+> {
   readonly config: Pick<ConfigOf<'supervise'>, 'http-address' | 'etcd-timeout'>;
   readonly daemon: RemoteDaemon;
 }
@@ -58,6 +69,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, daemon } = parts;
   const { cluster, publisher, janitor } = daemon;
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
+  const checkups = new CheckupWatch({ alarms: etcdAlarms(etcd), etcdTimeout: config['etcd-timeout'] });
   const server = httpEndpoint({
     daemon: 'supervise',
     address: config['http-address'],
@@ -73,11 +85,12 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
       cluster,
       janitor,
       history,
+      checkups,
     }),
-    onScrape: () => history.scraped(),
+    onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,
   });
-  return server && { services: [server, history], listening: server.listening };
+  return server && { services: [server, history, checkups], listening: server.listening };
 }
 
 /**
@@ -90,6 +103,11 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
   const mostLag = config['max-replica-lag'];
   const reached = new BouncerWatch({ bouncers, timeout: config['pgbouncer-timeout'] });
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
+  const checkups = new CheckupWatch({
+    alarms: etcdAlarms(etcd),
+    etcdTimeout: config['etcd-timeout'],
+    local: { ...parts.local, postgres },
+  });
   const answers = new NodeAnswers({ postgres, publisher, bouncers: reached, cluster });
   const server = httpEndpoint({
     daemon: 'supervise',
@@ -105,12 +123,12 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     metrics: superviseMetricsOf({
       certificates: parts.certificates,
       ...{ version, vitals, etcd, publisher, cluster, postgres, replication, reached, janitor, history },
-      ...{ keeper, answers, mostLag },
+      ...{ keeper, answers, mostLag, checkups },
     }),
-    onScrape: () => history.scraped(),
+    onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,
   });
-  return server && { services: [server, reached, history], listening: server.listening };
+  return server && { services: [server, reached, history, checkups], listening: server.listening };
 }
 
 export interface SuperviseMetricsParts extends SuperviseMetricsSources {
@@ -121,6 +139,7 @@ export interface SuperviseMetricsParts extends SuperviseMetricsSources {
   readonly cluster: SuperviseMetricsSources['cluster'] & Pick<ClusterWatch, 'seenAt'>;
   readonly postgres: SuperviseMetricsSources['postgres'] & Pick<PostgresMonitor, 'answeredAt'>;
   readonly reached: Pick<BouncerWatch, 'answeredAt'>;
+  readonly checkups: Pick<CheckupWatch, 'checked'>;
   readonly keeper: Parameters<typeof pauseMetrics>[0];
 }
 
@@ -139,6 +158,8 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
       { name: 'pgbouncer', heardAt: () => reached.answeredAt },
     ]),
     ...superviseMetrics(parts),
+    alarmMetric(parts),
+    ...checkupMetrics(parts),
     ...pauseMetrics(keeper),
   ];
 }
@@ -147,7 +168,15 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
 export function remoteMetricsOf(
   parts: Pick<
     SuperviseMetricsParts,
-    'version' | 'certificates' | 'vitals' | 'etcd' | 'publisher' | 'cluster' | 'janitor' | 'history'
+    | 'version'
+    | 'certificates'
+    | 'vitals'
+    | 'etcd'
+    | 'publisher'
+    | 'cluster'
+    | 'janitor'
+    | 'history'
+    | 'checkups'
   >,
 ): readonly Metric[] {
   return [
@@ -155,6 +184,7 @@ export function remoteMetricsOf(
     certificateMetric(() => parts.certificates),
     sourceMetric(clusterSources(parts)),
     ...clusterMetrics(parts),
+    alarmMetric(parts),
   ];
 }
 

@@ -2,6 +2,7 @@ import { createManager } from '../cluster/registry.js';
 import { allowedBy } from '../config/network-kinds.js';
 import type { Address } from '../domain/address.js';
 import type { RemoteMembers } from '../domain/cluster.js';
+import type { MemberReport } from '../domain/coordination.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Etcd } from '../etcd/client/client.js';
@@ -25,11 +26,13 @@ import type { Certificates } from '../util/certificates.js';
 import { sdNotify } from '../util/sd-notify.js';
 import { Vitals } from '../util/vitals.js';
 import type { Command, CommandContext } from './context.js';
+import { localDoctor, remoteDoctor } from './doctor.js';
 import { nativeOptions } from './native.js';
 import { evidenceReader, postgresOptions, replicationOptions } from './local-postgres.js';
 import {
   bouncersOf,
   certificates,
+  coordinationStore,
   entitlementStore,
   openEtcd,
   postgresTls,
@@ -38,7 +41,7 @@ import {
   topologyStore,
 } from './parts.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './supervise-http.js';
-import { version } from './version.js';
+import { buildId, version } from './version.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -81,7 +84,7 @@ export const run: Command<'supervise'> = async (given) => {
   }
 };
 
-type Common = Omit<RemoteDaemonParts, 'members' | 'sql'>;
+type Common = Omit<RemoteDaemonParts, 'members' | 'sql' | 'doctor'>;
 
 interface Opened {
   readonly context: CommandContext<'supervise'>;
@@ -107,9 +110,19 @@ async function besidePostgres(opened: Opened): Promise<number> {
   const history = new EtcdHistoryStore(etcd);
   const { vitals } = common;
   const recordSeen = seenRecord(config['agent-state-dir'], config['postgres-timeout']);
+  const { manager } = common;
+  const doctor = localDoctor(
+    { config, tls: toPostgres, build: await buildId() },
+    manager.builtIn !== undefined,
+  );
+  const coordination = coordinationStore(etcd, config, log);
+  const report = async (on: AbortSignal): Promise<MemberReport | undefined> => {
+    const own = await manager.localName(on);
+    return (await coordination.read(on)).reports.find(({ name }) => name === own);
+  };
   const daemon = superviseDaemon({
     ...common,
-    ...{ postgres, bouncers, proxy, history, recordSeen },
+    ...{ postgres, bouncers, proxy, history, recordSeen, doctor },
     entitlement: {
       store: entitlementStore(etcd, config, log),
       seen: common.manager.builtIn?.newestRecord ?? recordSeen,
@@ -124,6 +137,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
   });
   const http = superviseHttp({
     ...{ config, etcd, history, vitals, log, bouncers, daemon },
+    local: { doctor, report },
     version: await version(signal),
     certificates: certificatesOf(opened),
   });
@@ -154,10 +168,13 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
     new LocalPostgres({ ...options, socketDir: address, port });
   // Most clusters require a password for connections from other hosts. So pgcm connects to PostgreSQL only if
   // postgres-password is set. Trying without a password would fill the server log with failed logins.
+  const canLogIn = config['postgres-password'] !== '';
+  const given = { config, tls: toPostgres, build: await buildId() };
   const daemon = remoteDaemon({
     ...common,
     members,
-    sql: config['postgres-password'] === '' ? undefined : sql,
+    sql: canLogIn ? sql : undefined,
+    doctor: canLogIn ? (place) => remoteDoctor(given, place) : undefined,
   });
   const http = remoteHttp({
     ...{ config, etcd, log, daemon, vitals: common.vitals },

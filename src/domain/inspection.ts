@@ -1,3 +1,4 @@
+import type { Checkup } from './checkup.js';
 import type { Topology } from './cluster.js';
 import type { Milliseconds } from './time.js';
 
@@ -110,6 +111,8 @@ export interface NodeInspection {
   readonly manager: ManagerInspection | undefined;
   readonly postgres: PostgresInspection | undefined;
   readonly bouncers: readonly BouncerInspection[];
+  /** Missing if the node runs version 0.1.0 or older, or has no login for PostgreSQL. */
+  readonly checkup?: Checkup | undefined;
   /** What could not be found out, and why. */
   readonly problems: readonly string[];
 }

@@ -1,3 +1,4 @@
+import type { UnloggedTables } from './checkup.js';
 import type { Address } from './address.js';
 import type { Located } from './cluster.js';
 import type { SeenRecord } from './entitlement.js';
@@ -70,6 +71,8 @@ export type RejoinOutcome =
 export interface NodeService {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
+  /** Lists the tables whose rows a switchover would lose. Connects to every database, so `inspect` does not do this. */
+  unloggedTables(signal: AbortSignal): Promise<UnloggedTables>;
   /** Returns the newest version of the entitlement record that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
@@ -124,6 +127,7 @@ export interface NodeApi {
   readonly isShared?: true;
   healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;
   inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
+  unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;
   recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;

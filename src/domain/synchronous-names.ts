@@ -63,3 +63,9 @@ export function standbysIn(value: string): readonly string[] {
 function quoted(standbys: Iterable<string>): readonly string[] {
   return [...standbys].sort().map((name) => `"${name}"`);
 }
+
+/** How many standbys must confirm a commit with this value of synchronous_standby_names, whoever has written it. */
+export function standbysNeededBy(names: string): number {
+  if (names.trim() === '') return 0;
+  return Number(/^\s*(?:(?:FIRST|ANY)\s+)?(\d+)\s*\(/i.exec(names)?.[1] ?? 1);
+}

@@ -6,7 +6,9 @@ import type { Milliseconds } from '../domain/time.js';
 import type { Pem } from '../util/certificates.js';
 import { runWithDeadline } from '../util/deadline.js';
 import { tlsHost } from '../util/tls-host.js';
-import { inspectResponse, optionalInt64Text } from './inspection.js';
+import { unloggedTablesResponse } from './checkup.js';
+import { optionalInt64Text } from './fields.js';
+import { inspectResponse } from './inspection.js';
 import {
   anyMessage,
   healthCheckResponse,
@@ -95,8 +97,10 @@ function caller(
   };
 }
 
+type Observer = 'healthCheck' | 'inspect' | 'unloggedTables' | 'recordSeen' | 'probe';
+
 /** Calls that return the state of the node. */
-function observers(call: Call): Pick<NodeApi, 'healthCheck' | 'inspect' | 'recordSeen' | 'probe'> {
+function observers(call: Call): Pick<NodeApi, Observer> {
   return {
     async healthCheck(timeout, signal) {
       const health = await call('health_check', {}, healthCheckResponse, timeout, signal);
@@ -113,6 +117,9 @@ function observers(call: Call): Pick<NodeApi, 'healthCheck' | 'inspect' | 'recor
     async inspect(timeout, signal) {
       return await call('inspect', {}, inspectResponse, timeout, signal);
     },
+    async unloggedTables(timeout, signal) {
+      return await call('unlogged_tables', {}, unloggedTablesResponse, timeout, signal);
+    },
     async recordSeen(timeout, signal) {
       const seen = await call('record_seen', {}, recordSeenResponse, timeout, signal);
       return seen.system === '' ? undefined : seen;
@@ -125,9 +132,7 @@ function observers(call: Call): Pick<NodeApi, 'healthCheck' | 'inspect' | 'recor
 }
 
 /** Calls that change something. */
-function changers(
-  call: Call,
-): Omit<NodeApi, 'endpoint' | 'on' | 'close' | 'healthCheck' | 'inspect' | 'recordSeen' | 'probe'> {
+function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Observer> {
   return {
     async pause(order, mandate, signal) {
       const request = { ...pauseMessage(order), ...mandateMessage(mandate) };

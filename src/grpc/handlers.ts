@@ -9,7 +9,9 @@ import type { Mandate } from '../domain/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { requireOperator, type Caller } from './access.js';
-import { inspectResponse, optionalInt64Text } from './inspection.js';
+import { unloggedTablesResponse } from './checkup.js';
+import { optionalInt64Text } from './fields.js';
+import { inspectResponse } from './inspection.js';
 import {
   anyMessage,
   checkpointRequest,
@@ -102,6 +104,10 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
         serviceWith(node, 'inspect', call).inspect(on),
       );
       return inspectResponse.encode(may === 'everything' ? found : withoutSql(found)) as object;
+    }),
+    unlogged_tables: unary('unlogged_tables', anyMessage, async (_request, signal, call) => {
+      const found = await serviceWith(node, 'unloggedTables', call).unloggedTables(signal);
+      return unloggedTablesResponse.encode(found) as object;
     }),
     record_seen: unary('record_seen', anyMessage, async (_request, signal, call) => {
       const seen = await serviceWith(node, 'recordSeen', call).recordSeen(signal);

@@ -2,42 +2,11 @@ import { z } from 'zod';
 import type { PrimaryFinding } from '../domain/cluster.js';
 import type { ManagerInspection, NodeInspection } from '../domain/inspection.js';
 import { object, sparse } from '../util/wire-object.js';
-import { int64Text, name } from './messages.js';
+import { checkupMessage } from './checkup.js';
+import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
+import { name } from './messages.js';
 
 /** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
-
-const text = z.string().max(10_000);
-
-/** On the wire, an empty string means "unknown". */
-const optionalText = z.codec(text, z.string().optional(), {
-  decode: (sent) => (sent === '' ? undefined : sent),
-  encode: (value) => value ?? '',
-});
-
-const integer = z.codec(int64Text, z.number(), { decode: Number, encode: optionalInt64Text });
-
-/** On the wire, -1 means "unknown". */
-const optionalInteger = z.codec(int64Text, z.number().optional(), {
-  decode: (sent) => (Number(sent) < 0 ? undefined : Number(sent)),
-  encode: optionalInt64Text,
-});
-
-/** Rounds a number, and formats it as a decimal string for an int64 field. Undefined becomes -1. */
-export function optionalInt64Text(value: number | undefined): string {
-  return String(value === undefined ? -1 : Math.round(value));
-}
-
-function many<T extends z.ZodType>(item: T): z.ZodType<readonly z.output<T>[], readonly z.input<T>[]> {
-  return z.array(item).max(10_000);
-}
-
-/** An optional field that contains a nested message. The library proto-loader gives null if the message is missing. */
-function optional<T extends z.ZodType>(message: T): z.ZodType<z.output<T> | undefined, z.input<T> | null> {
-  return z.codec(message.nullable(), z.custom<z.output<T> | undefined>(), {
-    decode: (sent) => sent ?? undefined,
-    encode: (value) => value ?? null,
-  });
-}
 
 /**
  * The severity of a problem in the cluster manager. On the wire, an empty string stands for the highest severity: the
@@ -160,6 +129,7 @@ const inspectMessage = object({
   ),
   problems: many(text),
   members,
+  checkup: optional(checkupMessage),
 });
 
-export const inspectResponse: z.ZodType<NodeInspection> = sparse(inspectMessage, 'members');
+export const inspectResponse: z.ZodType<NodeInspection> = sparse(inspectMessage, 'members', 'checkup');

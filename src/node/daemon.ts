@@ -1,5 +1,6 @@
 import type { Address } from '../domain/address.js';
 import type { Bouncer } from '../domain/bouncer.js';
+import type { Doctor } from '../domain/checkup.js';
 import type { ClusterManager } from '../domain/cluster.js';
 import type { Log } from '../domain/log.js';
 import type { MandateCheck } from '../domain/mandate.js';
@@ -26,6 +27,7 @@ import { TopologyPublisher } from './topology-publisher.js';
 export interface SuperviseAdapters {
   readonly manager: ClusterManager;
   readonly postgres: Postgres;
+  readonly doctor?: Doctor | undefined;
   readonly bouncers: readonly Bouncer[];
   /** The `pgcm proxy` on this host. */
   readonly proxy: LocalBouncersOptions['proxy'];
@@ -94,6 +96,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   const node = new SuperviseNode({
     ...{ manager, cluster, routes, bouncers, postgres, gate, rejoin, log },
     recordSeen: outside.recordSeen,
+    doctor: outside.doctor,
     onPrepared: (mandate) => orphanRejoin.serves(mandate),
     onDemotion: () => publisher.expectDemotion(),
     promotion: {

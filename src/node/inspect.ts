@@ -1,3 +1,4 @@
+import type { Doctor } from '../domain/checkup.js';
 import type { ClusterManager } from '../domain/cluster.js';
 import { describeError } from '../domain/errors.js';
 import type { NodeInspection } from '../domain/inspection.js';
@@ -20,6 +21,8 @@ export interface NodeParts {
   readonly bouncers: Pick<LocalBouncers, 'all' | 'primary' | 'proxyId' | 'pause' | 'resume'>;
   readonly postgres: NodePostgres;
   readonly routes: RouteStore;
+  /** Undefined if pgcm has no login for PostgreSQL. */
+  readonly doctor?: Doctor | undefined;
 }
 
 export type NodePostgres = Omit<Postgres, 'replication' | 'dataDirectory'>;
@@ -88,7 +91,7 @@ async function check(part: string, signal: AbortSignal, ask: Ask): Promise<PartH
  * contains its error. Concurrent inspections use the `questions` object to share one query per part.
  */
 export async function inspectNode(
-  { manager, postgres, bouncers }: AskedParts,
+  { manager, postgres, bouncers, doctor }: AskedParts,
   questions: SharedQuestions,
   signal: AbortSignal,
 ): Promise<NodeInspection> {
@@ -102,12 +105,13 @@ export async function inspectNode(
     }
   };
   const held: HeldDatabases = (databases) => [...leadingTo(bouncers.primary, databases)];
-  const [node, proxy, ofManager, ofPostgres, ofBouncers] = await Promise.all([
+  const [node, proxy, ofManager, ofPostgres, ofBouncers, checkup] = await Promise.all([
     find("this node's name", (on) => manager.localName(on)),
     find('the proxy of this node', (on) => bouncers.proxyId(on)),
     find('the cluster manager', (on) => manager.inspect(on)),
     postgres && find('PostgreSQL', (on) => postgres.inspect(on)),
     Promise.all(bouncers.all.map((bouncer) => inspectBouncer(bouncer, held, INSPECTION_TIMEOUT, signal))),
+    doctor?.checkup(signal),
   ]);
   return {
     node: node ?? '',
@@ -115,6 +119,7 @@ export async function inspectNode(
     manager: ofManager,
     postgres: ofPostgres,
     bouncers: ofBouncers.map(({ inspection }) => inspection),
+    ...(checkup && { checkup }),
     problems,
   };
 }

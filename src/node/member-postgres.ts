@@ -67,6 +67,12 @@ export class MemberPostgres implements Omit<Postgres, 'replication' | 'dataDirec
     return await (await this.#sqlNow(signal)).terminate(olderThan, signal);
   }
 
+  /** Where the server listens now. */
+  async place(signal: AbortSignal): Promise<{ readonly address: Address; readonly port: number }> {
+    const { member, members, address } = this.#options;
+    return { port: (await members.inspect(member, signal)).port, address: address() };
+  }
+
   async #sqlNow(signal: AbortSignal): Promise<Sql> {
     const { member, members } = this.#options;
     return this.#sql((await members.inspect(member, signal)).port);

@@ -1,6 +1,8 @@
 import type { Address } from '../domain/address.js';
+import type { UnloggedTables } from '../domain/checkup.js';
 import type { Located, Topology } from '../domain/cluster.js';
 import type { SeenRecord } from '../domain/entitlement.js';
+import { PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { NodeInspection } from '../domain/inspection.js';
 import type { Log } from '../domain/log.js';
@@ -78,6 +80,12 @@ export class SuperviseNode implements NodeService {
 
   inspect(signal: AbortSignal): Promise<NodeInspection> {
     return inspectNode(this.#parts, this.#questions, signal);
+  }
+
+  async unloggedTables(signal: AbortSignal): Promise<UnloggedTables> {
+    const { doctor } = this.#parts;
+    if (doctor === undefined) throw new PgcmError('refused', 'pgcm has no login for PostgreSQL');
+    return await doctor.unloggedTables(signal);
   }
 
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined> {

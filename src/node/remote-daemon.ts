@@ -1,3 +1,4 @@
+import type { Doctor } from '../domain/checkup.js';
 import type { RemoteMembers } from '../domain/cluster.js';
 import { PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
@@ -37,6 +38,8 @@ export interface RemoteDaemonParts extends Pick<
 > {
   readonly members: RemoteMembers;
   readonly sql: MemberPostgresOptions['sql'];
+  /** Returns the doctor for a server. `place` finds out where the server listens. */
+  readonly doctor?: ((place: MemberPostgres['place']) => Doctor) | undefined;
 }
 
 export interface RemoteDaemon {
@@ -143,12 +146,13 @@ class RemoteNodes implements Partial<NodeService> {
   }
 
   #create(member: string): SuperviseNode {
-    const { members, manager, sql, log } = this.#outside;
+    const { members, manager, sql, doctor, log } = this.#outside;
     const cluster = this.#cluster;
     const postgres = new MemberPostgres({ member, members, sql, address: () => cluster.addressOf(member) });
     return new SuperviseNode({
       ...{ ...this.#parts, postgres, cluster, gate: this.#gate, log },
       manager: members.on(member),
+      doctor: doctor?.((signal) => postgres.place(signal)),
       rejoin: { run: (order, pass, signal) => this.#untilStreaming(member, postgres, order, pass, signal) },
       recordSeen: () => Promise.resolve(undefined),
       onPrepared: () => undefined,

@@ -20,7 +20,7 @@ import type {
 import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { CheckOptions } from '../checks/findings/all.js';
-import type { Facts } from '../checks/observe.js';
+import type { Facts, Sources } from '../checks/observe.js';
 import type { Watched } from './watched.js';
 
 export interface SwitchoverOptions extends CheckOptions {
@@ -41,7 +41,7 @@ export interface SwitchoverOptions extends CheckOptions {
   readonly etcdTimeout: Milliseconds;
 }
 
-export interface SwitchoverPorts {
+export interface SwitchoverPorts extends Pick<Sources, 'coordination' | 'alarms'> {
   readonly apis: readonly NodeApi[];
   readonly lock: FailoverLock;
   readonly lockView: LockView;
@@ -101,6 +101,8 @@ export interface SwitchoverContext extends SwitchoverPorts {
   facts: Facts | undefined;
   findings: readonly Finding[];
   plan: Plan | undefined;
+  /** What the step `check` has found out about unlogged tables. The search is not repeated. */
+  unlogged: readonly Finding[] | undefined;
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
   /**
@@ -127,6 +129,7 @@ export function newContext(
     facts: undefined,
     findings: [],
     plan: undefined,
+    unlogged: undefined,
     held: undefined,
     watched: undefined,
     pausing: undefined,

@@ -5,8 +5,9 @@ import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { blockingFindings, switchoverFindings } from '../checks/findings/all.js';
 import { describeFinding } from '../checks/findings/finding.js';
+import { unloggedFindings } from '../checks/findings/losses.js';
 import { chooseTarget } from '../checks/findings/standbys.js';
-import { addressOf, observe, primaryNode, valueOf } from '../checks/observe.js';
+import { addressOf, ask, observe, primaryNode, valueOf } from '../checks/observe.js';
 import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
@@ -27,14 +28,25 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
  * @returns the findings that block the switchover
  */
 export async function examine(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {
-  const { apis, routes, topology, proxies, history, lockView, options } = context;
+  const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
   context.facts = await observe(
-    { apis, routes, topology, proxies, history, lockView },
+    { apis, routes, topology, proxies, history, lockView, coordination, alarms },
     { etcd: options.etcdTimeout, inspection: inspectionTimeout(options), health: options.healthCheckTimeout },
     signal,
   );
   context.findings = switchoverFindings(context.facts, options, context.holder.id);
   context.plan = planFrom(context);
+  const primary = context.plan && primaryNode(context.facts);
+  // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
+  if (primary !== undefined && valueOf(primary.inspection)?.postgres?.withoutRole === undefined) {
+    const { api, name } = primary;
+    const timeout = inspectionTimeout(options);
+    context.unlogged ??= unloggedFindings(
+      await ask((on) => api.unloggedTables(timeout, on), api.endpoint, timeout, signal),
+      name,
+    );
+    context.findings = [...context.findings, ...context.unlogged];
+  }
   return blockingFindings(context.findings, options);
 }
 
@@ -73,13 +85,15 @@ const settling: Readonly<Record<string, Milliseconds>> = {
   'clients-held': 3_000,
   'no-sync-standby': 5_000,
   lag: 5_000,
+  'replay-lag': 5_000,
+  unfit: 5_000,
 };
 
 const INTERVAL: Milliseconds = 300;
 
 /** The longest time that `examineUntilSettled` takes. */
 export function settleTimeout(options: SwitchoverOptions): Milliseconds {
-  return Math.max(...Object.values(settling)) + 2 * (inspectionTimeout(options) + options.etcdTimeout);
+  return Math.max(...Object.values(settling)) + 3 * inspectionTimeout(options) + 2 * options.etcdTimeout;
 }
 
 /**

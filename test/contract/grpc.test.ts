@@ -8,6 +8,7 @@ import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { nodeApi } from '../../src/grpc/client.js';
 import { packageFile } from '../../src/util/package-root.js';
+import { checkupWith, slotWith } from '../fakes/checkup.js';
 import { FakeNode, inspection, mandate } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { serve, type Served } from './api-server.js';
@@ -70,6 +71,7 @@ describe('the failover API', () => {
       }
       node.found = { ...inspection(), manager: undefined, postgres: undefined, bouncers: [], proxy: '' };
       assert.deepEqual(await api.inspect(2_000, never), node.found);
+      assert.deepEqual(await api.unloggedTables(2_000, never), await node.unloggedTables());
     } finally {
       node.found = inspection();
       api.close();
@@ -89,6 +91,21 @@ describe('the failover API', () => {
       },
       postgres: { ...postgres, withoutRole: 'no password', writtenLately: 2 ** 40 },
       members: ['pg01', 'pg02'],
+      checkup: checkupWith(
+        {
+          configErrors: [{ file: '/a.conf', line: 3, message: 'syntax error', prevents: 'reload' }],
+          pendingRestart: [{ name: 'max_connections', overridden: true }],
+          settings: [{ name: 'work_mem', value: '8MB' }],
+          replays: [{ name: 'pg02', address: '10.0.0.2', backlog: 2 ** 40, delay: 7 }],
+          slots: [
+            slotWith('capture', { logical: true, synced: true, xminAge: 5, retained: 6, oversized: true }),
+          ],
+          archive: { files: 1, age: 2, error: 'failed' },
+          ...{ uncompared: ['a'], weakCommits: ['b'], denied: ['c'], commitsWait: 'd' },
+          ...{ readOnly: true, replayPaused: true },
+        },
+        { spool: { files: 3, age: 4, error: undefined } },
+      ),
     };
     const api = nodeApi(served.endpoint);
     try {

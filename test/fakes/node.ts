@@ -1,3 +1,4 @@
+import type { UnloggedTables } from '../../src/domain/checkup.js';
 import type { SeenRecord } from '../../src/domain/entitlement.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Located } from '../../src/domain/cluster.js';
@@ -104,6 +105,10 @@ export class FakeNode implements NodeService {
 
   inspect(): Promise<NodeInspection> {
     return Promise.resolve(this.found);
+  }
+
+  unloggedTables(): Promise<UnloggedTables> {
+    return Promise.resolve({ names: ['app.public.carts'], count: 3, skipped: ['shop'] });
   }
 
   recordSeen(): Promise<SeenRecord | undefined> {

@@ -119,6 +119,7 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
     endpoint,
     healthCheck: (_timeout, signal) => call('healthCheck', signal),
     inspect: (_timeout, signal) => call('inspect', signal),
+    unloggedTables: (_timeout, signal) => call('unloggedTables', signal),
     recordSeen: (_timeout, signal) => call('recordSeen', signal),
     pause: (order, mandate, signal) => call('pause', order, mandate, signal),
     resume: (target, timeout, mandate, signal) => call('resume', target, timeout, mandate, signal),

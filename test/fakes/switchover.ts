@@ -291,6 +291,7 @@ export class FakeCluster {
       runWithDeadline(what, timeout, signal, (on) => act(what, on));
     return {
       endpoint: `${name}:8080`,
+      unloggedTables: () => Promise.resolve({ names: [], count: 0, skipped: [] }),
       recordSeen: () => Promise.resolve(undefined),
       healthCheck: async (_timeout, signal): Promise<NodeHealth> => {
         await act(`health ${name}`, signal);

@@ -72,6 +72,7 @@ function api(name: string): NodeApi {
   };
   return {
     endpoint: `${name}:8080`,
+    unloggedTables: () => Promise.reject(new Error('cleanup must not look for tables')),
     recordSeen: () => Promise.resolve(undefined),
     inspect: () => {
       if (away.has(name)) return Promise.reject(new PgcmError('unavailable', 'connection refused'));

@@ -9,6 +9,7 @@ import { untilAborted } from '../../src/util/deadline.js';
 import type { Sources } from '../../src/checks/observe.js';
 import { clusterStatus, isWell, type ClusterStatus } from '../../src/checks/status.js';
 import { historyText, statusText } from '../../src/cli/text/status.js';
+import { checkupWith } from '../fakes/checkup.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeHistory, reportOf } from '../fakes/history.js';
 import { FakeLock } from '../fakes/lock.js';
@@ -91,7 +92,7 @@ function inspectionOf(name: string, parts: Partial<NodeInspection> = {}): NodeIn
 
 const entitlements = new FakeEntitlements();
 
-function look(signal = never, more: Partial<Sources> = {}): Promise<ClusterStatus> {
+function look(signal = never, more: Partial<Sources> = {}, settle = 0): Promise<ClusterStatus> {
   const apis = names.map((name) => ({
     endpoint: `${name}:8080`,
     inspect: async (_timeout: number, on: AbortSignal): Promise<NodeInspection> => {
@@ -112,7 +113,7 @@ function look(signal = never, more: Partial<Sources> = {}): Promise<ClusterStatu
     apis,
     ...more,
   };
-  const timeouts = { etcd: 100, inspection: 100 };
+  const timeouts = { etcd: 100, inspection: 100, settle };
   return clusterStatus(sources, timeouts, () => new Date('2026-01-02T00:10:00Z'), signal);
 }
 
@@ -139,6 +140,24 @@ describe('the status of a healthy cluster', () => {
         ['pg03', '10.77.0.13', 'pg03:8080', 'standby', 'async', true, 2_048, 4],
       ],
     );
+  });
+
+  it('lists a notice under "Note", and is still well', async () => {
+    const checkup = checkupWith({ weakCommits: ['off for the server'] });
+    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { checkup })]));
+    assert.match(statusText(await look()), /\nNote\n.*synchronous_commit is off.*\n\nAll is well\.\n$/);
+  });
+
+  it('does not report commits that wait only for a moment', async () => {
+    const waiting = inspectionOf('pg01', { checkup: checkupWith({ commitsWait: 'pgcm blocks them' }) });
+    nodes['pg01'] = waiting;
+    assert.match((await look(never, {}, 1)).wrong.join(), /commits wait/);
+    let reads = 0;
+    const read = (): Promise<PublishedTopology | undefined> => {
+      if ((reads += 1) === 2) nodes['pg01'] = inspectionOf('pg01');
+      return Promise.resolve(topology);
+    };
+    assert.deepEqual((await look(never, { topology: { read } }, 60_000)).wrong, []);
   });
 
   it('names the members that may be promoted, if pgcm runs PostgreSQL', async () => {

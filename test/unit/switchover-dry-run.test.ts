@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { UnloggedTables } from '../../src/domain/checkup.js';
+import type { SwitchoverContext } from '../../src/switchover/context.js';
 import { describeDryRun, dryRun } from '../../src/switchover/dry-run.js';
-import { switchoverSteps } from '../../src/switchover/switchover.js';
+import { describeReport } from '../../src/switchover/report.js';
+import { runSwitchover, switchoverSteps } from '../../src/switchover/switchover.js';
 import { reportOf } from '../fakes/history.js';
 import { never, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
@@ -31,6 +34,26 @@ describe('a dry run', () => {
       describeDryRun(plan),
       /Other findings:\n {2}notice: .* how long .*the wait is limited to 5s \(pause-expiry\)\n/,
     );
+  });
+
+  it('names the unlogged tables, and so does the switchover, which looks for them only once', async () => {
+    const cluster = new FakeCluster();
+    let searches = 0;
+    const context = (): SwitchoverContext => {
+      const made = cluster.context();
+      const unloggedTables = (): Promise<UnloggedTables> => {
+        searches += 1;
+        return Promise.resolve({ names: ['app.public.carts'], count: 1, skipped: [] });
+      };
+      for (const api of made.apis) api.unloggedTables = unloggedTables;
+      return made;
+    };
+    const plan = await dryRun(context(), switchoverSteps, never);
+    const report = await runSwitchover(context(), { signal: never, of: () => ({ name: '', status: 1 }) });
+    assert.deepEqual([plan.status, report.status, searches], [0, 0, 2]);
+    for (const text of [describeDryRun(plan), describeReport(report)]) {
+      assert.match(text, /notice: pg01: .* unlogged tables: app\.public\.carts/);
+    }
   });
 
   it('exits with status 3 if the failover would be refused', async () => {

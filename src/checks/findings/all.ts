@@ -1,7 +1,17 @@
 import type { Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
-import type { Facts } from '../observe.js';
+import { topologyOf, type Facts } from '../observe.js';
+import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './checkups.js';
+import { differenceFindings } from './differences.js';
+import { lostSlotFindings } from './losses.js';
+import {
+  alarmFindings,
+  commitFindings,
+  outdatedFindings,
+  postgresErrorFindings,
+  successorFindings,
+} from './readiness.js';
 import { historyFindings, lockFindings, routeFindings, silentEtcdFindings } from './etcd.js';
 import { entitlementFindings, leftoverMoves, managerFindings, primaryApiFindings } from './manager.js';
 import { nodeFindings } from './nodes.js';
@@ -12,7 +22,7 @@ import {
   proxyFindings,
   vanishedFindings,
 } from './proxies.js';
-import { standbyFindings, type TargetOptions } from './standbys.js';
+import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
@@ -36,6 +46,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...leftoverMoves(facts, isLeftover),
     ...standbyFindings(facts, options),
     ...silentEtcdFindings(facts),
+    ...alarmFindings(facts),
     ...routeFindings(facts),
     ...lockFindings(facts, ownId),
     ...historyFindings(facts, options.pauseExpiry),
@@ -43,13 +54,67 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...pauseFindings(facts, options.pauseExpiry),
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
+    ...checkupFindings(facts, options),
   ];
   const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];
   return order.flatMap((weight) => all.filter((finding) => finding.weight === weight));
 }
 
 /**
- * The problems that `pgcm status` reports. `isLeftover` takes the id of a switchover, and returns true if that
+ * A concern stands in the way of a switchover only if it would harm the new primary, or keep a member from following
+ * it. Trouble on the old primary does not: the switchover may be the cure.
+ */
+function checkupFindings(facts: Facts, options: CheckOptions): readonly Finding[] {
+  const target = chooseTarget(facts, options);
+  const blocks = ({ kind, subject, endangers }: Concern): boolean => {
+    if (subject !== target) return endangers === 'always';
+    // Clients are paused while the target replays, so the limit is lower than in `pgcm status`.
+    return kind === 'replay-lag' ? isSlowToPromote(facts, target, options.maxLag) : endangers !== 'never';
+  };
+  // Other findings refuse the switchover if a member is down, or if etcd accepts no reports.
+  const information = [...commitFindings(facts), ...postgresErrorFindings(facts), ...outdatedFindings(facts)];
+  return [
+    ...(target === undefined ? [] : lostSlotFindings(facts, target)),
+    ...concernsOf(facts).map((concern) => weighed(concern, blocks(concern) ? 'overridable' : 'notice')),
+    ...[...information, ...uncheckedConcerns(facts)].map((found) => weighed(found, 'notice')),
+    ...differenceFindings(facts),
+  ];
+}
+
+function weighed(
+  { kind, subject, text, wayOut }: Omit<Finding, 'weight'>,
+  weight: Finding['weight'],
+): Finding {
+  return { weight, kind, subject, text, wayOut };
+}
+
+/** Whether the primary accepts commits, and whether a failover would work now. */
+function readinessFindings(facts: Facts, ofMembers: readonly Finding[]): readonly Finding[] {
+  const { members = [], asyncTargets } = topologyOf(facts) ?? {};
+  const needed = members
+    .filter(
+      ({ role, syncState, barred }) =>
+        role === 'primary' || (barred === undefined && (syncState === 'sync' || asyncTargets === true)),
+    )
+    .map(({ name }) => name);
+  const isDanger = ({ subject, endangers }: Concern): boolean =>
+    endangers === 'always' || (endangers === 'needed' && needed.includes(subject));
+  return [
+    ...alarmFindings(facts),
+    ...commitFindings(facts),
+    ...postgresErrorFindings(facts),
+    ...ofMembers,
+    ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
+    ...outdatedFindings(facts),
+    ...[...concernsOf(facts), ...uncheckedConcerns(facts)].map((concern) =>
+      weighed(concern, isDanger(concern) ? 'forbids' : 'notice'),
+    ),
+    ...differenceFindings(facts),
+  ];
+}
+
+/**
+ * The problems and notices that `pgcm status` reports. `isLeftover` takes the id of a switchover, and returns true if that
  * switchover is no longer running.
  */
 export function statusFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
@@ -60,12 +125,13 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
   ];
   return [
     ...routeFindings(facts),
-    // Notices about the cluster manager only matter for a switchover.
-    ...managerFindings(facts).filter(({ weight }) => weight !== 'notice'),
+    // The other notices about the cluster manager only matter for a switchover.
+    ...managerFindings(facts).filter(({ weight, kind }) => weight !== 'notice' || kind === 'pending-restart'),
     ...entitlementFindings(facts),
-    ...memberFindings(facts),
+    ...readinessFindings(facts, memberFindings(facts)),
     ...leftovers(facts, isLeftover),
-    ...proxies.map((finding) => ({ ...finding, subject: `proxy ${finding.subject}` })),
+    // A proxy that is gone does not stop a switchover, but its clients would miss the next failover.
+    ...proxies.map((finding) => weighed({ ...finding, subject: `proxy ${finding.subject}` }, 'forbids')),
   ];
 }
 

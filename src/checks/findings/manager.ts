@@ -1,6 +1,7 @@
 import type { Obstacle } from '../../domain/inspection.js';
 import type { Finding } from '../../domain/switchover.js';
 import {
+  isNative,
   labelOf,
   movesOf,
   primariesOf,
@@ -52,7 +53,9 @@ function primary(facts: Facts): readonly Finding[] {
   }
   const found = topologyOf(facts)?.primary;
   if (primaries.length === 1 || found?.kind !== 'none') return [];
-  const wayOut = 'check the status of the cluster manager to see what prevents a promotion';
+  const wayOut = isNative(facts)
+    ? 'pgcm status shows what each member waits for; see "If pgcm runs PostgreSQL" in docs/troubleshooting.md'
+    : 'check the status of the cluster manager to see what prevents a promotion';
   return [forbids('no-primary', '', `there is no primary: ${found.why}`, wayOut)];
 }
 

@@ -1,12 +1,21 @@
 import type { Finding } from '../../domain/switchover.js';
-import { labelOf, primariesOf, primaryNode, valueOf, type Facts, type NodeFacts } from '../observe.js';
+import {
+  isNative,
+  labelOf,
+  primariesOf,
+  primaryNode,
+  valueOf,
+  type Facts,
+  type NodeFacts,
+} from '../observe.js';
 import { forbids, notice, overridable } from './finding.js';
 
 /** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
+  const native = isNative(facts);
   return facts.nodes.flatMap((node) => {
     if (isDispensableStandby(node, facts)) return standbyDown(node, facts);
-    const found = [...health(node), ...inspection(node), ...manager(node)];
+    const found = [...health(node, native), ...inspection(node), ...manager(node, native)];
     return node.isSpare === true
       ? found.map((finding) => ({ ...finding, weight: 'notice' as const }))
       : found;
@@ -42,7 +51,7 @@ function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly
 
 const seeLog = 'see the log of pgcm supervise on this node';
 
-function health(node: NodeFacts): readonly Finding[] {
+function health(node: NodeFacts, native: boolean): readonly Finding[] {
   const subject = labelOf(node);
   if (node.health.kind === 'not-asked') return [];
   if (node.health.kind === 'failure') {
@@ -75,7 +84,7 @@ function health(node: NodeFacts): readonly Finding[] {
         'see the logs of the cluster manager and of PostgreSQL on this node',
       );
     }
-    if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message));
+    if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message, native));
     if (part !== 'pgbouncer')
       return forbids('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
     // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
@@ -83,7 +92,8 @@ function health(node: NodeFacts): readonly Finding[] {
   });
 }
 
-function wayOutOfPostgres(message: string): string {
+function wayOutOfPostgres(message: string, native: boolean): string {
+  if (native) return 'to see what pgcm does with this PostgreSQL, and its last error, run: pgcm status';
   return /ENOENT|ECONNREFUSED/.test(message)
     ? 'PostgreSQL is not running on this node: start it through the cluster manager. If the file PGSQL.lock prevents the ' +
         'start, do not just delete the file. See docs/troubleshooting.md for how to bring this node back'
@@ -103,9 +113,13 @@ function inspection(node: NodeFacts): readonly Finding[] {
   return [forbids('not-inspected', subject, text, why === 'unsupported' ? old : seeLog)];
 }
 
-function manager(node: NodeFacts): readonly Finding[] {
+function manager(node: NodeFacts, native: boolean): readonly Finding[] {
   const found = valueOf(node.inspection);
   if (found === undefined || found.manager !== undefined) return [];
+  if (native) {
+    const text = 'pgcm on this node cannot read the state of the cluster from etcd';
+    return [forbids('manager-silent', labelOf(node), text, `check etcd; ${seeLog}`)];
+  }
   const text = 'the cluster manager does not answer on this node';
   return [forbids('manager-silent', labelOf(node), text, 'start or repair the cluster manager on this node')];
 }

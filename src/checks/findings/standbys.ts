@@ -2,7 +2,8 @@ import { isSameHost } from '../../domain/address.js';
 import type { Member } from '../../domain/cluster.js';
 import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
 import type { Finding } from '../../domain/switchover.js';
-import { addressOf, primaryNode, valueOf, whyNoApi, type Facts } from '../observe.js';
+import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
+import { isSlowToPromote } from './checkups.js';
 import { forbids } from './finding.js';
 
 export interface TargetOptions {
@@ -39,7 +40,8 @@ export function standbyFindings(facts: Facts, options: TargetOptions): readonly 
 
 /** The member to move the primary to; undefined when none is safe now. */
 export function chooseTarget(facts: Facts, { to, maxLag }: TargetOptions): string | undefined {
-  return safe(candidatesOf(facts, maxLag)).find((name) => to === undefined || name === to);
+  const names = safe(candidatesOf(facts, maxLag)).filter((name) => to === undefined || name === to);
+  return names.find((name) => !isSlowToPromote(facts, name, maxLag)) ?? names[0];
 }
 
 function safe(candidates: readonly Candidate[]): readonly string[] {
@@ -74,6 +76,7 @@ const waysOut: Readonly<Record<string, string>> = {
   'stale-walsender': 'repair this standby, or terminate its connection on the primary (pg_terminate_backend)',
   'no-sync-standby':
     'pgcm moves the primary only to a standby that streams and has every commit: repair this standby first',
+  unfit: 'repair this standby first; for the details, run: pgcm status',
   'not-a-candidate': 'choose another member, or configure the cluster manager to allow this one',
 };
 
@@ -100,9 +103,24 @@ function candidatesOf(facts: Facts, maxLag: number): readonly Candidate[] {
         text,
       }));
       const atPrimary = problemsAtPrimary(member.name, postgres, facts, { maxLag, mustBeSync });
-      return { name: member.name, problems: [...barred, ...inManager, ...atPrimary, ...itself] };
+      return {
+        name: member.name,
+        problems: [...barred, ...inManager, ...atPrimary, ...itself, ...unfitness(member.name, facts)],
+      };
     })
     .sort((a, b) => a.problems.length - b.problems.length);
+}
+
+/** Why a promotion of this standby would fail, or would leave a primary that accepts no commits. */
+function unfitness(name: string, facts: Facts): Problems {
+  const node = facts.nodes.find((one) => one.name === name);
+  const errors = (node && checkupOf(node)?.server?.configErrors) ?? [];
+  const text =
+    reportOf(facts, name)?.unfit ??
+    (errors.some(({ prevents }) => prevents === 'reload')
+      ? 'PostgreSQL on this member ignores reloads, because its configuration has an error'
+      : undefined);
+  return text === undefined ? [] : [{ kind: 'unfit', text }];
 }
 
 /** The problems that the cluster manager reports about this member. */

@@ -1,5 +1,6 @@
 import { oneLine } from '../../domain/one-line.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { roundedSize } from '../../util/sizes.js';
 
 /** Aligns rows in columns. */
 export function columns(heads: readonly string[], rows: readonly (readonly string[])[]): readonly string[] {
@@ -15,18 +16,17 @@ export function columns(heads: readonly string[], rows: readonly (readonly strin
 
 /** Returns the text as a single line without control characters, truncated to 400 characters. */
 export function plain(text: string): string {
-  const line = oneLine(text.slice(0, 1_000));
-  return line.length > 400 ? `${line.slice(0, 397)}...` : line;
+  return plainUpTo(400, text);
 }
 
-/** The units as PostgreSQL writes them. */
-const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'] as const;
+export function plainUpTo(most: number, text: string): string {
+  const line = oneLine(text.slice(0, 2.5 * most));
+  return line.length > most ? `${line.slice(0, most - 3)}...` : line;
+}
 
 /** Formats a size, such as `16 MB`. Returns a dash if the number is not known. */
 export function bytes(count: number | undefined): string {
-  if (count === undefined) return '-';
-  const step = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, count)) / 10));
-  return `${Math.round((count / 1_024 ** step) * 10) / 10} ${UNITS[step] ?? 'B'}`;
+  return count === undefined ? '-' : roundedSize(count);
 }
 
 /** Formats a duration, such as `80 ms` or `2.7 s`. */

@@ -2,7 +2,7 @@ import type { HistoryListing } from '../../domain/stores.js';
 import type { Finding, ProxyState, SwitchoverReport } from '../../domain/switchover.js';
 import { isWell, type ClusterStatus } from '../../checks/status.js';
 import { describePause } from '../../switchover/report.js';
-import { age, bytes, columns, plain, formatSpan } from './format.js';
+import { age, bytes, columns, plain, plainUpTo, formatSpan } from './format.js';
 
 /** The text output of `pgcm status`. */
 export function statusText(status: ClusterStatus): string {
@@ -24,8 +24,11 @@ export function statusText(status: ClusterStatus): string {
   return `${shown.join('\n\n')}\n`;
 }
 
+/** Long enough for an error of PostgreSQL and the advice that follows it. */
+const LONGEST_ENTRY = 2_000;
+
 function section(title: string, texts: readonly string[]): readonly string[] {
-  return texts.length === 0 ? [] : [title, ...texts.map((text) => `  ${plain(text)}`)];
+  return texts.length === 0 ? [] : [title, ...texts.map((text) => `  ${plainUpTo(LONGEST_ENTRY, text)}`)];
 }
 
 function overview(status: ClusterStatus): readonly string[] {

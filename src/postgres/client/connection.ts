@@ -20,6 +20,11 @@ export interface PostgresOptions {
   readonly mayBePooled?: boolean;
 }
 
+export interface Notice {
+  readonly code: string;
+  readonly message: string;
+}
+
 export type Row = Readonly<Record<string, unknown>>;
 
 /** Runs statements without parameters, as a replication connection can too. */
@@ -97,6 +102,21 @@ export class Connection {
       stream.endCopyFrom();
     });
     await client.query(command);
+  }
+
+  /** Like `query`, but also returns the messages that PostgreSQL has sent meanwhile, each with its SQLSTATE. */
+  async queryWithNotices(
+    sql: string,
+  ): Promise<{ readonly rows: readonly Row[]; readonly notices: readonly Notice[] }> {
+    const notices: Notice[] = [];
+    const keep = ({ code = '', message = '' }: Record<keyof Notice, string | undefined>): void =>
+      void notices.push({ code, message });
+    this.#pg.client.on('notice', keep);
+    try {
+      return { rows: await this.query(sql), notices };
+    } finally {
+      this.#pg.client.off('notice', keep);
+    }
   }
 
   /**

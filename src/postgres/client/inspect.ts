@@ -62,7 +62,7 @@ export async function inspectPostgres(
     throw missingRight(
       what,
       'the role of pgcm is not allowed to see other sessions and walsenders',
-      'GRANT pg_monitor to the role named in the postgres-user option, as docs/manual.md says',
+      'GRANT pg_monitor to the role named in the postgres-user option',
     );
   }
   const transactions = await connection.query(TRANSACTIONS);

@@ -102,7 +102,7 @@ export class LocalPostgres implements Postgres {
   async replication(signal: AbortSignal): Promise<Replication> {
     const [row] = await this.#ask(REPLICATION, signal);
     if (row?.['hidden'] === true) {
-      const remedy = `GRANT pg_monitor TO ${this.#options.user}, as docs/manual.md says`;
+      const remedy = `GRANT pg_monitor TO ${this.#options.user}`;
       throw missingRight(
         placeOf(this.#options),
         'the database role of pgcm is not allowed to see the WAL receiver',

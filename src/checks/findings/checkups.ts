@@ -1,0 +1,238 @@
+import type { ArchiveQueue, Checkup, ConfigError, Disk, ServerCheckup, Slot } from '../../domain/checkup.js';
+import type { Finding } from '../../domain/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { formatDuration } from '../../util/durations.js';
+import { roundedSize } from '../../util/sizes.js';
+import {
+  addressOf,
+  checkupOf,
+  primaryNode,
+  reportOf,
+  valueOf,
+  type Facts,
+  type NodeFacts,
+} from '../observe.js';
+
+/** Something that is amiss on one member. How much it weighs can depend on the role of that member. */
+export interface Concern extends Omit<Finding, 'weight'> {
+  /**
+   * Whether this endangers commits or a failover: `always`, `never`, or only if the member is `needed`, as the primary
+   * or as the standby that takes over.
+   */
+  readonly endangers: 'always' | 'needed' | 'never';
+}
+
+type Found = Omit<Concern, 'subject'>;
+
+/** Judges the checkup and the report of each member. A member that sends neither has no concerns. */
+export function concernsOf(facts: Facts): readonly Concern[] {
+  return facts.nodes.flatMap((node) => {
+    const checkup = checkupOf(node);
+    const found = [
+      ...unfit(node, facts),
+      ...(checkup?.server === undefined ? [] : ofServer(checkup.server, checkup)),
+      ...replayLag(node, facts),
+      ...fullDisks(checkup?.disks ?? []),
+      ...spool(checkup?.spool),
+    ];
+    return found.map((concern) => ({ ...concern, subject: node.name }));
+  });
+}
+
+function* unfit({ name }: NodeFacts, facts: Facts): Generator<Found> {
+  const why = reportOf(facts, name)?.unfit;
+  if (why === undefined || primaryNode(facts)?.name === name) return;
+  const wayOut = 'remove the cause; pgcm notices this by itself';
+  yield { kind: 'unfit', endangers: 'needed', text: `this member could not take over now: ${why}`, wayOut };
+}
+
+const RELOAD = 'SELECT pg_reload_conf()';
+
+function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<Found> {
+  yield* server.configErrors.map(configError);
+  yield* pendingRestart(server, runsPostgres);
+  if (server.replayPaused) {
+    yield {
+      kind: 'replay-paused',
+      endangers: 'needed',
+      text: 'this standby has paused the replay of WAL',
+      wayOut:
+        "see PostgreSQL's log for the reason; if it was paused by hand, run there: SELECT pg_wal_replay_resume()",
+    };
+  }
+  yield* archive(server.archive);
+  yield* server.slots.flatMap(slot);
+}
+
+const consequences = {
+  reload: 'PostgreSQL ignores every reload, and would not start again',
+  start: 'PostgreSQL would not start again',
+  none: 'PostgreSQL ignores this file',
+} as const;
+
+function configError({ file, line, message, prevents }: ConfigError): Found {
+  const place = `${file || 'the configuration'}${line > 0 ? `, line ${line}` : ''}`;
+  return {
+    kind: 'config-error',
+    endangers: prevents === 'none' ? 'never' : 'always',
+    text: `error in ${place}: ${message}. ${consequences[prevents]}`,
+    wayOut: `correct the file, then run there: ${RELOAD}`,
+  };
+}
+
+function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: boolean): Generator<Found> {
+  const kind = 'pending-restart';
+  const held = all.filter(({ overridden }) => overridden && runsPostgres).map(({ name }) => name);
+  const changed = all.filter(({ overridden }) => !overridden).map(({ name }) => name);
+  if (changed.length > 0) {
+    const text = `PostgreSQL must be restarted to use the new value of ${changed.join(', ')}`;
+    const how = runsPostgres
+      ? 'stop it with pg_ctl stop, and it is started again'
+      : 'use the cluster manager';
+    const wayOut = `on the primary, first run: pgcm failover; to restart a standby, ${how}`;
+    yield { kind, endangers: 'never', text, wayOut };
+  }
+  if (held.length > 0) {
+    const text = `the configured value of ${held.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
+    const wayOut = 'see "Change a setting that needs a restart" in docs/operations.md';
+    yield { kind, endangers: 'never', text, wayOut };
+  }
+}
+
+const MEGABYTE = 1_024 ** 2;
+
+/** A smaller backlog is replayed in a moment, however old it is. */
+const LARGE_BACKLOG = 16 * MEGABYTE;
+/** A busy standby often has a large backlog, but only one that is a moment old. */
+const NOTABLE_DELAY: Milliseconds = 1_000;
+const LONG_DELAY: Milliseconds = 10_000;
+
+function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Found> {
+  const primary = primaryNode(facts);
+  if (primary === undefined || primary.name === name) return;
+  const replays = checkupOf(primary)?.server?.replays ?? [];
+  const address = addressOf(facts, name);
+  const replay = replays.find((one) => one.name === name) ?? replays.find((one) => one.address === address);
+  if (replay === undefined || replay.backlog === 0) return;
+  const isLarge = replay.backlog > LARGE_BACKLOG;
+  if (replay.delay < (isLarge ? NOTABLE_DELAY : LONG_DELAY)) return;
+  yield {
+    kind: 'replay-lag',
+    endangers: isLarge && replay.delay >= LONG_DELAY ? 'needed' : 'never',
+    text: `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${seconds(replay.delay)} behind. A promotion must replay this WAL first`,
+    wayOut: "wait, or run there: SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'",
+  };
+}
+
+/** Whether a promotion of this standby would first have to replay more than `limit` bytes of WAL that is not fresh. */
+export function isSlowToPromote(facts: Facts, name: string, limit: number): boolean {
+  const primary = primaryNode(facts);
+  const replay = primary && checkupOf(primary)?.server?.replays.find((one) => one.name === name);
+  return replay !== undefined && replay.backlog > limit && replay.delay >= NOTABLE_DELAY;
+}
+
+/** Both limits must be reached: a tenth of a large disk is still much space. */
+const LOW = { share: 0.1, bytes: 10_240 * MEGABYTE };
+const CRITICAL = { share: 0.05, bytes: 1_024 * MEGABYTE };
+/** Four WAL files. */
+const LEAST_FREE = 64 * MEGABYTE;
+
+function fullDisks(disks: readonly Disk[]): readonly Found[] {
+  // pg_wal is usually on the disk of the data directory.
+  const distinct = disks.filter(
+    (disk, at) =>
+      !disks
+        .slice(0, at)
+        .some(({ size, free }) => size === disk.size && Math.abs(free - disk.free) < MEGABYTE),
+  );
+  return distinct.flatMap(({ path, free, size }): readonly Found[] => {
+    const isBelow = ({ share, bytes }: typeof LOW): boolean =>
+      free < Math.max(LEAST_FREE, Math.min(share * size, bytes));
+    if (!isBelow(LOW)) return [];
+    const text = `the disk of ${path} is nearly full: ${roundedSize(free)} of ${roundedSize(size)} are free`;
+    const wayOut =
+      'free some space or enlarge the disk, but never delete files in pg_wal; to see what uses it, run there: du -x';
+    return [{ kind: 'disk-full', endangers: isBelow(CRITICAL) ? 'needed' : 'never', text, wayOut }];
+  });
+}
+
+/** A working archive takes a file within seconds. */
+const SLOW_ARCHIVE: Milliseconds = 15_000;
+const LONG_QUEUE = 8;
+
+function* archive(queue: ArchiveQueue | undefined): Generator<Found> {
+  if (queue === undefined || queue.files === 0) return;
+  if (queue.error !== undefined) {
+    const text = `the WAL archive fails: ${queue.error}; ${describeQueue(queue)}`;
+    const wayOut =
+      "see the error of archive_command in PostgreSQL's log, and run there: SELECT * FROM pg_stat_archiver";
+    yield { kind: 'archive-failing', endangers: 'never', text, wayOut };
+  } else if (queue.age >= SLOW_ARCHIVE || queue.files >= LONG_QUEUE) {
+    const text = `the WAL archive is slow: ${describeQueue(queue)}`;
+    const wayOut = 'check archive_command, and run there: SELECT * FROM pg_stat_archiver';
+    yield { kind: 'archive-slow', endangers: 'never', text, wayOut };
+  }
+}
+
+function* spool(queue: ArchiveQueue | undefined): Generator<Found> {
+  if (queue === undefined || queue.files === 0) return;
+  const text = `pgcm still has to archive WAL from this member's time as the primary: ${describeQueue(queue)}`;
+  const kind = queue.error === undefined ? 'archive-slow' : 'archive-failing';
+  const wayOut =
+    'keep this host until they are archived; to follow it, run there: journalctl --unit pgcm-supervise';
+  yield {
+    kind,
+    endangers: 'never',
+    text: queue.error === undefined ? text : `${text}; ${queue.error}`,
+    wayOut,
+  };
+}
+
+function describeQueue({ files, age }: ArchiveQueue): string {
+  return files === 1
+    ? `1 file has waited for ${seconds(age)}`
+    : `${files} files wait, the oldest for ${seconds(age)}`;
+}
+
+/** In transactions. A slot in use is held back by a long query, which ends by itself. */
+const OLD_XMIN = { inactive: 100_000, active: 10_000_000 };
+
+function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Found[] {
+  const harms = [
+    ...(xminAge >= OLD_XMIN[active ? 'active' : 'inactive']
+      ? [`has an xmin that is ${xminAge} transactions old, which holds back VACUUM`]
+      : []),
+    ...(oversized ? [`retains ${roundedSize(retained)} of WAL`] : []),
+  ];
+  if (harms.length === 0) return [];
+  const text = `the ${active ? '' : 'unused '}replication slot ${name} ${harms.join(', and ')}`;
+  const wayOut = active
+    ? 'check its receiver: SELECT * FROM pg_stat_replication'
+    : `start its receiver; if that is gone for good, run there: SELECT pg_drop_replication_slot('${name}')`;
+  return [{ kind: 'slot', endangers: 'never', text, wayOut }];
+}
+
+function seconds(span: Milliseconds): string {
+  return formatDuration(Math.round(span / 1_000) * 1_000);
+}
+
+/** Reports the members whose configuration pgcm could not check. */
+export function uncheckedConcerns({ nodes }: Facts): readonly Concern[] {
+  return nodes.flatMap((node): readonly Concern[] => {
+    const [checkup, postgres] = [checkupOf(node), valueOf(node.inspection)?.postgres];
+    // If PostgreSQL does not answer at all, another finding says so.
+    if (checkup === undefined || postgres === undefined) return [];
+    const found = { kind: 'not-checked', subject: node.name };
+    if (checkup.failure !== undefined) {
+      const text = `pgcm could not check the configuration, the archive and the slots: ${checkup.failure}`;
+      const wayOut = 'if this lasts, see the log of PostgreSQL';
+      return [{ ...found, endangers: checkup.runsPostgres ? 'needed' : 'never', text, wayOut }];
+    }
+    const denied = checkup.server?.denied ?? [];
+    if (denied.length === 0) return [];
+    const text = `pgcm's role may not read ${denied.join(', ')}, so errors in the configuration files can go unnoticed`;
+    return [
+      { ...found, endangers: 'never', text, wayOut: 'see "Rights for the checks" in docs/operations.md' },
+    ];
+  });
+}

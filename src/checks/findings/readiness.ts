@@ -1,0 +1,118 @@
+import { whyOutdated } from '../../domain/checkup.js';
+import { switchoverTarget } from '../../domain/cluster.js';
+import type { PostgresInspection } from '../../domain/inspection.js';
+import type { Finding } from '../../domain/switchover.js';
+import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
+import { forbids, notice } from './finding.js';
+
+/** Checks that the primary accepts commits. */
+export function commitFindings(facts: Facts): readonly Finding[] {
+  const primary = primaryNode(facts);
+  const postgres = primary && valueOf(primary.inspection)?.postgres;
+  if (primary === undefined || postgres === undefined) return [];
+  if (postgres.inRecovery) {
+    const text = 'this member should be the primary, but its PostgreSQL runs as a standby';
+    return [forbids('read-only', primary.name, text, 'see the log of pgcm supervise on this member')];
+  }
+  const server = checkupOf(primary)?.server;
+  const findings: Finding[] = [];
+  if (server?.readOnly === true) {
+    const text = 'the primary refuses writes, because default_transaction_read_only is on';
+    const wayOut =
+      'run there: ALTER SYSTEM SET default_transaction_read_only = off, and then: SELECT pg_reload_conf()';
+    findings.push(forbids('read-only', primary.name, text, wayOut));
+  }
+  const why = server?.commitsWait ?? whySilent(postgres);
+  if (why !== undefined) {
+    const wayOut = 'start or repair a standby; see "When commits wait" in docs/replication-manager.md';
+    findings.push(forbids('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
+  }
+  return findings;
+}
+
+function whySilent({ senders }: PostgresInspection): string | undefined {
+  const quorum = senders.filter(({ syncState }) => syncState === 'quorum');
+  const needed = quorum.every(({ stale }) => stale !== undefined) ? quorum : [];
+  const silent = [...senders.filter(({ syncState }) => syncState === 'sync'), ...needed].find(
+    ({ stale }) => stale !== undefined,
+  );
+  return silent && `they need ${silent.name}, but ${silent.stale ?? ''}`;
+}
+
+/** Checks that there is a standby that the cluster manager would promote. */
+export function successorFindings(facts: Facts): readonly Finding[] {
+  const topology = topologyOf(facts);
+  if (topology?.quorum !== true || topology.primary.kind !== 'one') return [];
+  if (switchoverTarget(topology) !== undefined) return [];
+  if (topology.members.length === 1) {
+    const text = 'the primary is the only member, so no standby could take over';
+    return [
+      forbids(
+        'no-sync-standby',
+        '',
+        text,
+        isNative(facts)
+          ? 'add a database host. If pgcm init created this cluster, run: pgcm token'
+          : 'add a standby',
+      ),
+    ];
+  }
+  const wayOut = 'to see what each standby lacks, run: pgcm failover --dry-run';
+  return [
+    forbids('no-sync-standby', '', 'no standby may be promoted, so a failover would not work now', wayOut),
+  ];
+}
+
+/** Shows PostgreSQL's own error for each member on which it has died or does not start. */
+export function postgresErrorFindings(facts: Facts): readonly Finding[] {
+  return (valueOf(facts.coordination)?.reports ?? []).flatMap(({ name, problem }) => {
+    if (problem === undefined) return [];
+    const node = facts.nodes.find((one) => one.name === name);
+    const runs = node !== undefined && valueOf(node.inspection)?.postgres !== undefined;
+    return runs
+      ? [
+          notice(
+            'postgres-error',
+            name,
+            `PostgreSQL runs again after this error: ${problem}`,
+            "see PostgreSQL's log",
+          ),
+        ]
+      : [
+          forbids(
+            'postgres-error',
+            name,
+            `PostgreSQL has died or does not start: ${problem}`,
+            'remove the cause; pgcm keeps trying to start PostgreSQL',
+          ),
+        ];
+  });
+}
+
+/** The members decide about a failover from each other's reports in etcd, so these must be true. */
+export function outdatedFindings(facts: Facts): readonly Finding[] {
+  return facts.nodes.flatMap(({ name, inspection }) => {
+    const [report, found] = [reportOf(facts, name), valueOf(inspection)];
+    const why = report && found?.postgres && whyOutdated(report, found.postgres);
+    if (why === undefined) return [];
+    const wayOut = 'check that etcd accepts writes, and run there: journalctl --unit pgcm-supervise';
+    return [
+      forbids('outdated-report', name, `the report of this member in etcd is outdated: ${why}`, wayOut),
+    ];
+  });
+}
+
+/** While etcd refuses writes, pgcm can neither promote a standby nor publish a new primary. */
+export function alarmFindings({ alarms }: Facts): readonly Finding[] {
+  return (valueOf(alarms) ?? []).map((alarm) => {
+    const isFull = alarm === 'NOSPACE';
+    const text = `etcd has raised the alarm ${alarm}${isFull ? ': it is out of space' : ''}, and refuses writes. So a failover would not work`;
+    const cure = isFull ? 'run etcdctl compact and etcdctl defrag' : 'replace the damaged member of etcd';
+    return forbids(
+      'etcd-alarm',
+      '',
+      text,
+      `${cure}, and then: etcdctl alarm disarm; see "etcd is full" in docs/troubleshooting.md`,
+    );
+  });
+}

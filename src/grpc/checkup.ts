@@ -1,0 +1,66 @@
+import { z } from 'zod';
+import type { Checkup, UnloggedTables } from '../domain/checkup.js';
+import { object } from '../util/wire-object.js';
+import { integer, many, optional, optionalText } from './fields.js';
+
+/** Converts the messages Checkup and UnloggedTablesResponse of proto/failover.proto to their types and back. */
+
+/** Long texts are cut, not refused: one odd line in a configuration file must not fail the whole inspection. */
+const text = z.string().overwrite((value) => value.slice(0, 1_000));
+const flag = z.boolean();
+
+const setting = object({ name: text, value: text });
+const queue = optional(object({ files: integer, age_ms: integer, error: optionalText }));
+
+/** A later build may send a value that this build does not know. */
+function oneOf<const T extends string>(known: readonly T[], otherwise: T): z.ZodType<T, string> {
+  return z.codec(z.string(), z.custom<T>(), {
+    decode: (sent) => known.find((one) => one === sent) ?? otherwise,
+    encode: (value) => value,
+  });
+}
+
+const server = object({
+  config_errors: many(
+    object({
+      file: text,
+      line: integer,
+      message: text,
+      prevents: oneOf(['reload', 'start', 'none'], 'start'),
+    }),
+  ),
+  pending_restart: many(object({ name: text, overridden: flag })),
+  settings: many(setting),
+  uncompared: many(text),
+  read_only: flag,
+  commits_wait: optionalText,
+  weak_commits: many(text),
+  replay_paused: flag,
+  replays: many(object({ name: text, address: text, backlog_bytes: integer, delay_ms: integer })),
+  archive: queue,
+  slots: many(
+    object({
+      ...{ name: text, logical: flag, active: flag, synced: flag },
+      ...{ xmin_age: integer, retained_bytes: integer, oversized: flag },
+    }),
+  ),
+  denied: many(text),
+});
+
+export const checkupMessage: z.ZodType<Checkup> = object({
+  build: text,
+  runs_postgres: flag,
+  options: many(setting),
+  disks: many(
+    object({ holds: oneOf(['data', 'wal'], 'data'), path: text, free_bytes: integer, size_bytes: integer }),
+  ),
+  spool: queue,
+  server: optional(server),
+  failure: optionalText,
+});
+
+export const unloggedTablesResponse: z.ZodType<UnloggedTables> = object({
+  names: many(text),
+  count: integer,
+  skipped: many(text),
+});

@@ -1,0 +1,490 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
+import { describeFinding } from '../../src/checks/findings/finding.js';
+import { unloggedFindings } from '../../src/checks/findings/losses.js';
+import type { Facts } from '../../src/checks/observe.js';
+import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checkup.js';
+import type { Topology } from '../../src/domain/cluster.js';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import type { Finding } from '../../src/domain/switchover.js';
+import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
+import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
+
+/** pg01 is the primary, pg02 the synchronous standby, and pg03 another standby. */
+const names = ['pg01', 'pg02', 'pg03'];
+
+type Change = (facts: Facts) => Facts;
+
+const all =
+  (...changes: readonly Change[]): Change =>
+  (facts) =>
+    changes.reduce((now, change) => change(now), facts);
+
+const on =
+  (name: string, server: Partial<ServerCheckup>, more: Partial<Checkup> = {}): Change =>
+  (facts) =>
+    withInspection(facts, name, (found) => ({ ...found, checkup: checkupWith(server, more) }));
+
+const released =
+  (name: string): Change =>
+  (facts) =>
+    withInspection(facts, name, (found) => ({ ...found, checkup: undefined }));
+
+const reports =
+  (member = '', parts: Partial<MemberReport> = {}): Change =>
+  (facts) => ({
+    ...facts,
+    coordination: {
+      kind: 'answer',
+      value: { reports: names.map((name) => memberReport(name, name === member ? parts : {})) },
+    },
+  });
+
+const topology = (change: (found: Topology) => Topology): Change =>
+  all(
+    ...names.map(
+      (name): Change =>
+        (facts) =>
+          withInspection(facts, name, (found) => ({
+            ...found,
+            manager: found.manager && { ...found.manager, topology: change(found.manager.topology) },
+          })),
+    ),
+  );
+
+const down =
+  (name: string): Change =>
+  (facts) =>
+    withInspection(facts, name, (found) => ({ ...found, postgres: undefined }));
+
+const error = (prevents: ConfigError['prevents']): Partial<ServerCheckup> => ({
+  configErrors: [{ file: '/etc/a.conf', line: 7, message: 'syntax error', prevents }],
+});
+const replay = (name: string, megabytes: number, delay: number): Change =>
+  on('pg01', { replays: [{ name, address: '', backlog: megabytes * MEGABYTE, delay }] });
+const disk = (name: string, free: number, size = 10_000): Change =>
+  on(name, {}, { disks: [{ holds: 'wal', path: '/wal', free: free * MEGABYTE, size: size * MEGABYTE }] });
+const capture = slotWith('capture', { logical: true });
+
+async function judge(change: Change): Promise<Record<'status' | 'switchover', readonly Finding[]>> {
+  const { facts: plain, options } = await healthyFacts();
+  const facts = all(...names.map((name) => on(name, {})), reports(), change)(plain);
+  return {
+    status: statusFindings(facts, () => true),
+    switchover: switchoverFindings(facts, options, 'own').filter(({ kind }) => kind !== 'no-history'),
+  };
+}
+
+type Weight = Finding['weight'] | undefined;
+
+/** The situation, the kind of finding, its text, and its weight in `pgcm status` and in a switchover. */
+const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight])[] = [
+  [
+    'a broken file on the primary',
+    on('pg01', error('reload')),
+    'config-error',
+    /^pg01: error in \/etc\/a.conf, line 7: syntax error/,
+    'forbids',
+    'overridable',
+  ],
+  [
+    'a broken file on the target',
+    on('pg02', error('reload')),
+    'unfit',
+    /^pg02: .*ignores reloads/,
+    undefined,
+    'forbids',
+  ],
+  [
+    'an error that prevents only a start',
+    on('pg03', error('start')),
+    'config-error',
+    /would not start/,
+    'forbids',
+    'overridable',
+  ],
+  [
+    'an error that PostgreSQL ignores',
+    on('pg02', error('none')),
+    'config-error',
+    /ignores this file/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a pending restart',
+    on('pg02', { pendingRestart: [{ name: 'shared_buffers', overridden: false }] }),
+    'pending-restart',
+    /restarted .* shared_buffers/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a lowered value that pgcm overrides',
+    on('pg02', { pendingRestart: [{ name: 'max_connections', overridden: true }] }),
+    'pending-restart',
+    /max_connections is not in effect yet/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a setting that differs',
+    on('pg02', { settings: [{ name: 'work_mem', value: '8MB' }] }),
+    'settings-differ',
+    /work_mem differs: the default on pg01, pg03; 8MB on pg02/,
+    'notice',
+    'notice',
+  ],
+  [
+    'another sync-mode',
+    on('pg03', {}, { options: [{ name: 'sync-mode', value: 'strict' }] }),
+    'settings-differ',
+    /sync-mode differs: async on pg01, pg02; strict on pg03/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a member on the released build',
+    released('pg02'),
+    'builds-differ',
+    /b1 on pg01, pg03; 0.1.0 or older on pg02/,
+    'notice',
+    'notice',
+  ],
+  [
+    'paused replay on the synchronous standby',
+    on('pg02', { replayPaused: true }),
+    'replay-paused',
+    /pg_wal_replay_resume/,
+    'forbids',
+    'overridable',
+  ],
+  [
+    'paused replay on another standby',
+    on('pg03', { replayPaused: true }),
+    'replay-paused',
+    /^pg03/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a long replay lag of the synchronous standby',
+    replay('pg02', 84, 20_000),
+    'replay-lag',
+    /84 MB .* 20s behind/,
+    'forbids',
+    'overridable',
+  ],
+  [
+    'a short replay lag of the synchronous standby',
+    replay('pg02', 84, 3_000),
+    'replay-lag',
+    /84 MB/,
+    'notice',
+    'overridable',
+  ],
+  ['a small but old replay lag', replay('pg02', 1, 60_000), 'replay-lag', /1 MB/, 'notice', 'notice'],
+  [
+    'a long replay lag of another standby',
+    replay('pg03', 84, 20_000),
+    'replay-lag',
+    /^pg03/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a failing archive',
+    on('pg01', { archive: { files: 1, age: 0, error: 'could not' } }),
+    'archive-failing',
+    /could not/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a slow archive',
+    on('pg01', { archive: { files: 3, age: 20_000, error: undefined } }),
+    'archive-slow',
+    /3 files wait, the oldest for 20s/,
+    'notice',
+    'notice',
+  ],
+  [
+    'unarchived WAL of a former primary',
+    on('pg03', {}, { spool: { files: 9, age: 0, error: undefined } }),
+    'archive-slow',
+    /^pg03: .*9 files/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a full disk on the primary',
+    disk('pg01', 100),
+    'disk-full',
+    /\/wal is nearly full: 100 MB of 9.8 GB/,
+    'forbids',
+    'notice',
+  ],
+  ['a full disk on the target', disk('pg02', 100), 'disk-full', /^pg02/, 'forbids', 'overridable'],
+  ['a full disk on another standby', disk('pg03', 100), 'disk-full', /^pg03/, 'notice', 'notice'],
+  ['a disk that is filling up', disk('pg01', 900), 'disk-full', /^pg01/, 'notice', 'notice'],
+  [
+    'a slot with an old xmin',
+    on('pg01', { slots: [slotWith('gone', { xminAge: 200_000 })] }),
+    'slot',
+    /unused replication slot gone .*VACUUM.*pg_drop_replication_slot\('gone'\)/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a slot with much WAL',
+    on('pg02', { slots: [slotWith('gone', { retained: 2_048 * MEGABYTE, oversized: true })] }),
+    'slot',
+    /retains 2 GB/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a weak synchronous_commit',
+    on('pg01', { weakCommits: ['off for the role app'] }),
+    'weak-commit',
+    /off for the role app/,
+    'notice',
+    'notice',
+  ],
+  [
+    'commits that wait',
+    on('pg01', { commitsWait: 'pgcm blocks them' }),
+    'commits-wait',
+    /commits wait: pgcm blocks them/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a read-only primary',
+    on('pg01', { readOnly: true }),
+    'read-only',
+    /default_transaction_read_only/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a full etcd',
+    (facts) => ({ ...facts, alarms: { kind: 'answer', value: ['NOSPACE'] } }),
+    'etcd-alarm',
+    /out of space.*etcdctl alarm disarm/,
+    'forbids',
+    'forbids',
+  ],
+  [
+    'an outdated report',
+    reports('pg03', { state: 'stopped' }),
+    'outdated-report',
+    /says stopped, but PostgreSQL runs as a standby/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'an unfit synchronous standby',
+    reports('pg02', { unfit: 'it is odd' }),
+    'unfit',
+    /it is odd/,
+    'forbids',
+    'forbids',
+  ],
+  [
+    'another unfit standby',
+    reports('pg03', { unfit: 'it is odd' }),
+    'unfit',
+    /it is odd/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a PostgreSQL that does not start',
+    all(down('pg03'), reports('pg03', { state: 'stopped', problem: 'FATAL: no' })),
+    'postgres-error',
+    /^pg03: .*FATAL: no/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a role without the rights',
+    on('pg02', { denied: ['pg_file_settings'] }, { runsPostgres: false }),
+    'not-checked',
+    /pg_file_settings/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a checkup that fails with a weak role',
+    on('pg01', {}, { runsPostgres: false, server: undefined, failure: 'no login' }),
+    'not-checked',
+    /no login/,
+    'notice',
+    'notice',
+  ],
+  [
+    'a checkup that fails with the superuser',
+    on('pg01', {}, { server: undefined, failure: 'timeout' }),
+    'not-checked',
+    /timeout/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a logical slot',
+    on('pg01', { slots: [capture] }),
+    'logical-slots',
+    /to pg02 loses .*: capture/,
+    undefined,
+    'notice',
+  ],
+  [
+    'a logical slot with a stale copy on the target',
+    all(on('pg01', { slots: [capture] }), on('pg02', { slots: [capture] })),
+    'logical-slots',
+    /capture/,
+    undefined,
+    'notice',
+  ],
+  [
+    'standbys that stream but may not be promoted',
+    topology((found) => ({
+      ...found,
+      members: found.members.map((one) => ({ ...one, syncState: 'async' })),
+    })),
+    'no-sync-standby',
+    /no standby may be promoted|not synchronous/,
+    'forbids',
+    'forbids',
+  ],
+];
+
+describe('the findings from the checkups of the members', () => {
+  for (const [what, change, kind, text, inStatus, inSwitchover] of cases) {
+    it(`${what}: ${inStatus ?? 'nothing'} in status, ${inSwitchover ?? 'nothing'} in a switchover`, async () => {
+      const { status, switchover } = await judge(change);
+      for (const [findings, weight] of [
+        [status, inStatus],
+        [switchover, inSwitchover],
+      ] as const) {
+        const found = findings.find((one) => one.kind === kind);
+        assert.equal(found?.weight, weight);
+        if (found === undefined) continue;
+        assert.match(describeFinding(found), text);
+        assert.notEqual(found.wayOut, '');
+      }
+      if (inStatus === 'notice')
+        assert.deepEqual(
+          status.filter(({ weight }) => weight !== 'notice'),
+          [],
+        );
+    });
+  }
+
+  const harmless: readonly (readonly [string, Change])[] = [
+    ['a healthy cluster', all()],
+    ['members that all run the released build', all(...names.map(released))],
+    ['a busy standby', replay('pg02', 200, 400)],
+    ['a busy archive', on('pg01', { archive: { files: 2, age: 900, error: undefined } })],
+    ['a large disk that is 95% full', disk('pg01', 50_000, 1_000_000)],
+    [
+      'a long query on a standby',
+      on('pg01', { slots: [slotWith('pg03', { active: true, xminAge: 200_000 })] }),
+    ],
+    [
+      'a synchronized logical slot',
+      all(on('pg01', { slots: [capture] }), on('pg02', { slots: [{ ...capture, synced: true }] })),
+    ],
+    [
+      'a setting that pgcm overrides for a while',
+      all(
+        ...names.map((name) => on(name, { settings: [{ name: 'archive_command', value: 'x' }] })),
+        on('pg02', { uncompared: ['archive_command'] }),
+      ),
+    ],
+    [
+      'alarms that pgcm may not read',
+      (facts) => ({ ...facts, alarms: { kind: 'failure', error: 'permission denied', why: 'other' } }),
+    ],
+  ];
+  for (const [what, change] of harmless) {
+    it(`nothing is reported for ${what}`, async () => {
+      assert.deepEqual(await judge(change), { status: [], switchover: [] });
+    });
+  }
+
+  it('commits wait if the synchronous standby does not answer', async () => {
+    const { status } = await judge((facts) =>
+      withInspection(facts, 'pg01', ({ postgres, ...found }) => ({
+        ...found,
+        postgres: postgres && {
+          ...postgres,
+          senders: postgres.senders.map((one) => ({ ...one, stale: 'it hangs' })),
+        },
+      })),
+    );
+    assert.match(status.map(describeFinding).join('\n'), /commits wait: they need pg02, but it hangs/);
+  });
+
+  it('every logical slot is named, however many there are', async () => {
+    const slots = Array.from({ length: 25 }, (_, at) =>
+      slotWith(`s${at}`.padEnd(63, '_'), { logical: true }),
+    );
+    const { switchover } = await judge(on('pg01', { slots }));
+    const stored = switchover.map(({ text }) => text.slice(0, 1_000)).join(' ');
+    assert.deepEqual(
+      slots.filter(({ name }) => !stored.includes(name)),
+      [],
+    );
+  });
+
+  it('unlogged tables are named, and so are the databases in which pgcm could not look', () => {
+    const value = { names: ['app.public.carts'], count: 3, skipped: ['shop'] };
+    const [tables, skipped] = unloggedFindings({ kind: 'answer', value }, 'pg01').map(describeFinding);
+    assert.match(tables ?? '', /unlogged tables: app.public.carts, and 2 more/);
+    assert.match(skipped ?? '', /could not look .*: shop/);
+    assert.deepEqual(
+      unloggedFindings({ kind: 'answer', value: { names: [], count: 0, skipped: [] } }, 'pg01'),
+      [],
+    );
+    const [old] = unloggedFindings({ kind: 'failure', why: 'unsupported', error: '' }, 'pg01');
+    assert.deepEqual([old?.weight, old?.kind], ['notice', 'not-known']);
+  });
+
+  it('a broken native cluster gets no advice about another cluster manager', async () => {
+    const parts = [
+      { part: 'native', healthy: true, message: '' },
+      { part: 'postgres', healthy: false, message: 'connect ENOENT' },
+    ];
+    const { status, switchover } = await judge(
+      all(
+        topology((found) => ({
+          ...found,
+          provenRoutes: true,
+          primary: { kind: 'none', why: 'it is lost' },
+          members: found.members.map((one, at) => ({ ...one, role: 'stopped', online: at > 0 })),
+        })),
+        ...names.map(
+          (name): Change =>
+            (facts) =>
+              withNode(facts, name, (node) => ({
+                ...node,
+                health: { kind: 'answer', value: { healthy: false, node: name, parts } },
+              })),
+        ),
+        (facts) => withInspection(facts, 'pg03', (found) => ({ ...found, manager: undefined })),
+      ),
+    );
+    const kinds = new Set([...status, ...switchover].map(({ kind }) => kind));
+    assert.deepEqual(
+      ['no-primary', 'member-down', 'unhealthy', 'manager-silent'].filter((kind) => !kinds.has(kind)),
+      [],
+    );
+    assert.doesNotMatch(
+      [...status, ...switchover].map(describeFinding).join('\n'),
+      /cluster manager|PGSQL|manual\.md/,
+    );
+  });
+});

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { faultKinds } from '../torture/kinds.js';
+import { mistakeKinds } from '../torture/mistake-schedule.js';
 import type { TortureOptions } from '../torture/options.js';
 import { torture } from '../torture/run.js';
 import { Cluster } from './cluster.js';
@@ -20,13 +21,14 @@ const options: TortureOptions = {
     fencing: false,
     agent: 'pgcm',
     opener: undefined,
+    mistakes: mistakeKinds,
     plant: undefined,
     keep: false,
   },
   ...{ out: join(tmpdir(), 'pgcm-torture'), name: 't-torture' },
 };
 
-test('no acknowledged row is lost in two minutes of random faults', async () => {
+test('no acknowledged row is lost in two minutes of random faults and mistakes', async () => {
   const cluster = await Cluster.up(options.name, { disks: 'losing' });
   try {
     const lines: string[] = [];
@@ -40,6 +42,8 @@ test('no acknowledged row is lost in two minutes of random faults', async () => 
     assert.deepEqual(violations, [], `${violations.join('\n')}\n\n${lines.join('\n')}`);
     assert.ok(Number(figures['faults']) >= 6 * options.minutes, JSON.stringify(figures));
     assert.ok(Number(figures['kinds']) > faultKinds.length / 2, JSON.stringify(figures));
+    assert.ok(Number(figures['kinds_of_mistakes']) > mistakeKinds.length / 2, JSON.stringify(figures));
+    assert.match(lines.join('\n'), /the restored backup has all \d+ acknowledged rows/);
     assert.ok(Number(figures['acknowledged']) > 1_000, JSON.stringify(figures));
     // A failed run does not reach this line, so its logs are kept.
     rmSync(folder, { recursive: true });

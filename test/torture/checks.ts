@@ -2,12 +2,11 @@ import { asPostgres } from '../../playground/cluster.js';
 import { messageOf } from '../../playground/errors.js';
 import { eventually } from '../support/eventually.js';
 import { oldRows } from './changed-pages.js';
-import { conflicts, lost } from './ledger.js';
+import { conflicts, describeLost, lost } from './ledger.js';
 import type { AgentName } from '../../playground/plan.js';
 import type { Site } from './site.js';
 
 const replayMs = 15_000;
-const maxExamples = 5;
 
 /**
  * Runs the checks that a healthy cluster must pass, and returns one message per violation:
@@ -24,15 +23,8 @@ export async function violations(site: Site, agent: AgentName): Promise<readonly
   const acknowledged = site.writers.acknowledged();
   const rows = await site.writers.rowsOn(primary);
   const missing = lost(acknowledged, rows);
-  const examples = missing
-    .slice(0, maxExamples)
-    .map(({ id, server, timeline }) => `row ${id}, acknowledged by ${server} on timeline ${timeline}`);
   return [
-    ...(missing.length > 0
-      ? [
-          `${missing.length} acknowledged rows are missing on the primary ${primary}. Examples: ${examples.join('; ')}`,
-        ]
-      : []),
+    ...(missing.length > 0 ? [describeLost(missing, `on the primary ${primary}`)] : []),
     ...conflicts(acknowledged),
     ...(await standbyViolations(site, primary, rows)),
     ...(agent === 'pgcm' ? await recordViolations(site, primary) : []),

@@ -1,6 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { asPostgres } from '../../playground/cluster.js';
+import { archiveFolder, backupHost } from './archive.js';
+import { configFile } from './mistake-tools.js';
 import type { Site } from './site.js';
 
 const longest = 4_000_000;
@@ -9,6 +11,12 @@ const logs = [
   '/var/log/postgresql/*.log',
   '/var/log/pacemaker/pacemaker.log',
   '/var/log/corosync/corosync.log',
+];
+const questions = [
+  'select * from pg_file_settings where error is not null',
+  "select name, setting, source, pending_restart from pg_settings where name ~ '^(max_|recovery_|primary_|restore_|synchronous_)' and (source <> 'default' or pending_restart)",
+  'select * from pg_stat_archiver',
+  'select pg_get_wal_replay_pause_state(), pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn() where pg_is_in_recovery()',
 ];
 
 /** Saves the state of the cluster and the logs of all running hosts in `folder`, for debugging. */
@@ -37,9 +45,19 @@ export async function collectEvidence(site: Site, folder: string): Promise<void>
     await tell('sh', '-c', 'tail -n +1 /var/lib/pgcm/*');
     await tell(...asPostgres('psql', '-Xx', '-c', 'select * from pg_stat_replication'));
     await tell(...asPostgres('psql', '-Xx', '-c', 'select * from pg_replication_slots'));
+    await tell('sh', '-c', `grep '# torture: ' ${configFile}`);
+    await tell(
+      'sh',
+      '-c',
+      'ls /var/lib/postgresql/*/main/pg_wal /var/lib/postgresql/*/main/pg_wal/archive_status',
+    );
+    await tell(...asPostgres('psql', '-X', ...questions.flatMap((query) => ['-c', query])));
     await tell('ps', '-eo', 'pid,ppid,stat,etimes,args');
   }
   writeFileSync(join(folder, 'state.txt'), `${state.join('\n\n')}\n`);
+  const listing = `cd ${archiveFolder} && ls -l wal && tail -n +1 wal/*.history log`;
+  const archive = await site.attempt(backupHost, 'sh', '-c', listing);
+  if (archive.stdout !== '') writeFileSync(join(folder, 'archive.txt'), archive.stdout);
   const records = site.writers.records.map((record) => JSON.stringify(record));
   writeFileSync(join(folder, 'clients.jsonl'), `${records.join('\n')}\n`);
 }

@@ -10,6 +10,16 @@ export function lost(
   return acknowledged.filter(({ id }) => !rows.has(id));
 }
 
+const maxExamples = 5;
+
+/** @param where for example "on the primary pg01" */
+export function describeLost(missing: readonly Acknowledged[], where: string): string {
+  const examples = missing
+    .slice(0, maxExamples)
+    .map(({ id, server, timeline }) => `row ${id}, acknowledged by ${server} on timeline ${timeline}`);
+  return `${missing.length} acknowledged rows are missing ${where}. Examples: ${examples.join('; ')}`;
+}
+
 /**
  * Finds primaries that acknowledged writes at the same time. There are two cases:
  * - Two servers acknowledged writes on the same timeline.

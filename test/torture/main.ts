@@ -5,6 +5,7 @@ import { runProgram } from '../../bench/program.js';
 import { stopwatch } from '../../bench/with-playground.js';
 import { Cluster } from '../acceptance/cluster.js';
 import { faultKinds, openers } from './kinds.js';
+import { mistakeKinds } from './mistake-schedule.js';
 import { help, parseOptions, type TortureOptions } from './options.js';
 import { plantInto, plantNamed, plants } from './plants.js';
 import { torture } from './run.js';
@@ -22,6 +23,7 @@ process.exitCode = await runProgram('torture', async (signal) => {
 function list(): void {
   print(`Kinds of faults: ${faultKinds.join(', ')}`);
   print(`Kinds that can start a series of faults (--opener): ${openers.join(', ')}`);
+  print(`Kinds of mistakes (--mistakes): ${mistakeKinds.join(', ')}`);
   print('Bugs for --plant:');
   for (const { name, says, clusters } of plants)
     print(`  ${name.padEnd(24)} ${says} (${clusters.join(', ')})`);

@@ -4,13 +4,16 @@ import { UsageError } from '../../bench/program.js';
 import { repository } from '../../playground/paths.js';
 import type { AgentName } from '../../playground/plan.js';
 import { clusters, kindsWith, openers, type FaultKind, type TortureCluster } from './kinds.js';
+import { mistakeKinds, type MistakeKind } from './mistake-schedule.js';
+import { plants } from './plants.js';
 
 export const help = `Usage: npm run torture -- [OPTIONS]
 
 This test starts a real cluster on this machine. While clients write to the cluster, the test causes one series of
 faults after another. The faults are random and overlap. After each series, the cluster must recover without help.
 Then the test checks that every acknowledged row still exists, and that two primaries never acknowledged writes at the
-same time (docs/torture.md). A failed check is called a violation.
+same time (docs/torture.md). The test also makes an administrator's mistakes, and at the end it restores a base backup
+from the WAL archive. A failed check is called a violation.
 
 Options
   --minutes N    cause faults for N minutes (default: 10); on a slow machine, the run may take twice as long
@@ -20,8 +23,11 @@ Options
   --fencing off  test a cluster without fencing (by default, a Pacemaker cluster has fencing)
   --agent NAME   resource agent that runs PostgreSQL: pgcm (default) or stock
   --opener KIND  start each series with this kind of fault; --list shows the possible kinds
+  --mistakes LIST
+                 the administrator's mistakes: all, none, or kinds with commas between them; --list shows the kinds;
+                 the default is all, but none with --agent stock, and with --plant only those that the bug needs
   --plant NAME   put a bug into a copy of pgcm, to check that the test finds it; --list shows all bugs
-  --list         list the kinds of faults, and the bugs for --plant
+  --list         list the kinds of faults and mistakes, and the bugs for --plant
   --out FOLDER   folder for the log of events (default: dist/torture); after a violation, the test also copies the logs
                  of all hosts to this folder
   --name NAME    name of the playground (default: torture)
@@ -41,6 +47,7 @@ export interface TortureOptions {
   readonly fencing: boolean;
   readonly agent: AgentName;
   readonly opener: FaultKind | undefined;
+  readonly mistakes: readonly MistakeKind[];
   readonly plant: string | undefined;
   readonly out: string;
   readonly name: string;
@@ -60,6 +67,7 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
         fencing: { type: 'string', default: 'on' },
         agent: { type: 'string', default: 'pgcm' },
         opener: { type: 'string' },
+        mistakes: { type: 'string' },
         plant: { type: 'string' },
         list: { type: 'boolean', default: false },
         out: { type: 'string', default: join(repository, 'dist', 'torture') },
@@ -89,12 +97,34 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
     throw new UsageError(
       '--agent stock needs --cluster pacemaker, because a native cluster has no resource agent',
     );
+  const mistakes =
+    values.mistakes === undefined ? usualMistakes(agent, plant) : parseMistakes(values.mistakes);
+  if (agent === 'stock' && mistakes.length > 0)
+    throw new UsageError(
+      '--mistakes needs --agent pgcm, because the stock agent does not repair such mistakes',
+    );
   return {
-    ...{ opener, cluster, agent, plant, out, name, keep },
+    ...{ opener, mistakes, cluster, agent, plant, out, name, keep },
     fencing: cluster === 'pacemaker' && values.fencing === 'on',
     minutes: wholeNumber('minutes', values.minutes),
     seed: values.seed === undefined ? Date.now() % 1_000_000 : wholeNumber('seed', values.seed),
   };
+}
+
+/** With a planted bug, other mistakes could hide the bug, or fail the run for another reason. */
+function usualMistakes(agent: AgentName, plant: string | undefined): readonly MistakeKind[] {
+  if (plant !== undefined) return plants.find(({ name }) => name === plant)?.mistakes ?? [];
+  return agent === 'stock' ? [] : mistakeKinds;
+}
+
+function parseMistakes(text: string): readonly MistakeKind[] {
+  if (text === 'all') return mistakeKinds;
+  if (text === 'none') return [];
+  const names = text.split(',').map((name) => name.trim());
+  const unknown = names.find((name) => !mistakeKinds.some((kind) => kind === name));
+  if (unknown !== undefined)
+    throw new UsageError(`--mistakes: '${unknown}' is not all, none, or one of ${mistakeKinds.join(', ')}`);
+  return mistakeKinds.filter((kind) => names.includes(kind));
 }
 
 function wholeNumber(option: string, text: string): number {

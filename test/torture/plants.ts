@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { UsageError } from '../../bench/program.js';
 import { repository } from '../../playground/paths.js';
 import { clusters, type TortureCluster } from './kinds.js';
+import type { MistakeKind } from './mistake-schedule.js';
 
 /** Replaces a piece of text in a file. The text must occur exactly once. */
 export interface Edit {
@@ -20,6 +21,8 @@ export interface Plant {
   readonly says: string;
   /** The kinds of cluster in which this bug has an effect: `pacemaker`, or `native` (pgcm runs PostgreSQL). */
   readonly clusters: readonly TortureCluster[];
+  /** The administrator's mistakes without which the test cannot find this bug. */
+  readonly mistakes?: readonly MistakeKind[];
   readonly edits: readonly Edit[];
 }
 
@@ -46,7 +49,7 @@ async function trimWal(options, from, signal) {
 }
 `;
 
-/** Deliberate bugs. Each one breaks a safety rule for promotions (docs/model.md) with a few edits to the code. */
+/** Deliberate bugs. Most of them break a safety rule for promotions (docs/model.md) with a few edits to the code. */
 export const plants: readonly Plant[] = [
   {
     name: 'entitled-before-proof',
@@ -162,12 +165,28 @@ export const plants: readonly Plant[] = [
       },
     ],
   },
+  {
+    name: 'archive-gap',
+    says: 'the first WAL file after the base backup counts as archived, but never reaches the archive',
+    clusters,
+    mistakes: ['archive'],
+    edits: [
+      {
+        file: 'test/torture/inside/archive.sh',
+        find: '# A link appears',
+        replace: `if [ \${#name} = 24 ] && ls "$folder"/wal/*.backup >/dev/null 2>&1 && mkdir "$folder/gap" 2>/dev/null; then
+    finish 0 'dropped by the planted bug'
+fi
+# A link appears`,
+      },
+    ],
+  },
 ];
 
 /** The parts of a checkout that the hosts of the test cluster need. */
 const parts = [
   ...['agent', 'docker', 'proto', 'templates', 'node_modules', 'package.json'],
-  ...['dist/src', 'dist/bench', 'dist/playground', 'dist/test'],
+  ...['dist/src', 'dist/bench', 'dist/playground', 'dist/test', 'test/torture/inside'],
 ];
 
 /** @throws UsageError if there is no bug with this name, or if the bug does not affect this cluster manager */

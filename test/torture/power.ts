@@ -14,7 +14,7 @@ export interface ActiveFault {
 export async function cutPower(
   site: Site,
   names: readonly (string | undefined)[],
-  { draws }: PlannedFault,
+  { draws }: Pick<PlannedFault, 'draws'>,
 ): Promise<ActiveFault | undefined> {
   const victims = names.filter((name) => name !== undefined);
   if (victims.length === 0) return undefined;

@@ -5,11 +5,13 @@ import { machineClock } from '../../bench/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { testWithoutOneNode, waitUntilHealthy } from './recovery.js';
+import { Administrator, prepareForMistakes } from './administrator.js';
 import { violations } from './checks.js';
 import { FaultSchedule, type Storm } from './schedule.js';
 import { collectEvidence } from './evidence.js';
 import { kindsWith, type FaultKind } from './kinds.js';
 import { longestStall, primaryPeriods } from './ledger.js';
+import { MistakeSchedule, type PlannedMistake } from './mistake-schedule.js';
 import type { TortureOptions } from './options.js';
 import { testOutdatedRecord } from './outdated-record.js';
 import { Site } from './site.js';
@@ -56,12 +58,14 @@ export async function torture(
 ): Promise<TortureResult> {
   const folder = join(options.out, `seed-${options.seed}-${new Date().toISOString().replaceAll(':', '')}`);
   mkdirSync(folder, { recursive: true });
+  await prepareForMistakes(cluster, options.mistakes);
   const timeline = new Timeline(join(folder, 'timeline.txt'), print);
   const say = (what: string): void => timeline.say(what);
   const stop = new AbortController();
   const ended = AbortSignal.any([signal, stop.signal]);
   // Every fault of a storm listens to this signal, so switch off Node's warning about many listeners.
   setMaxListeners(0, ended);
+  say(`this log begins at ${new Date().toISOString()}; mistakes: ${options.mistakes.join(', ') || 'none'}`);
   const writers = await Writers.start(cluster, maxExtension * options.minutes * 60 + spareSeconds);
   const site = new Site(cluster, writers, (what) => say(`  problem of the test itself: ${what}`), ended);
   const follow = setInterval(() => timeline.follow(writers.records), followMs);
@@ -69,7 +73,10 @@ export async function torture(
   say(`seed: ${options.seed}; cluster: ${manager}; fencing: ${options.fencing ? 'on' : 'off'}`);
   try {
     const schedule = new TortureRun(site, options, say, ended);
-    const found = await schedule.run();
+    const found = await schedule.run().catch((error: unknown) => {
+      ended.throwIfAborted();
+      return [`the test could not go on: ${messageOf(error)}`];
+    });
     if (found.length > 0) await collectEvidence(site, folder);
     for (const violation of found) say(`VIOLATION: ${violation}`);
     return { violations: found, folder, figures: { ...schedule.figures(), violations: found.length } };
@@ -90,27 +97,37 @@ class TortureRun {
   readonly #faults: FaultKind[] = [];
   readonly #recoveries: number[] = [];
   readonly #absences: number[] = [];
+  readonly #administrator: Administrator;
 
   constructor(
     private readonly site: Site,
     private readonly options: TortureOptions,
     private readonly say: (what: string) => void,
     private readonly signal: AbortSignal,
-  ) {}
+  ) {
+    this.#administrator = new Administrator(site, options.mistakes, say, signal);
+  }
 
   /** Runs storms until the time is up or a check fails. @returns the violations found */
   async run(): Promise<readonly string[]> {
     const schedule = new FaultSchedule(this.options.seed, this.options.cluster, this.options.opener);
+    const mistakes = new MistakeSchedule(this.options.seed, this.options.mistakes);
     const first = await this.#recover();
     if (first.length > 0) return first;
+    await this.#administrator.begin();
     while (this.#shouldContinue()) {
       const storm = schedule.next();
-      const found = await this.#runStorm(storm);
+      const found = await this.#runStorm(storm, mistakes.next());
       schedule.again(storm.faults.map(({ kind }) => kind).filter((kind) => !this.#faults.includes(kind)));
       if (found.length > 0) return found;
     }
     const missing = this.#coverageViolations();
-    if (missing.length > 0 || this.options.cluster !== 'native') return missing;
+    if (missing.length > 0) return missing;
+    const found = this.options.cluster === 'native' ? await this.#restoreEtcd() : [];
+    return found.length > 0 ? found : this.#administrator.restoreViolations();
+  }
+
+  async #restoreEtcd(): Promise<readonly string[]> {
     const violation = await testOutdatedRecord(this.site, this.say).catch((error: unknown) => {
       this.signal.throwIfAborted();
       return messageOf(error);
@@ -127,7 +144,7 @@ class TortureRun {
 
   /** A run with too few faults, or too few kinds of faults, proves nothing. So report such a run as a violation. */
   #coverageViolations(): readonly string[] {
-    const { minutes, cluster, opener } = this.options;
+    const { minutes, cluster, opener, mistakes } = this.options;
     // Use the requested duration, not the elapsed time, so that an extended run does not need even more faults.
     const least = minFaultsPerMinute * minutes;
     const few = this.#faults.length < least;
@@ -135,7 +152,12 @@ class TortureRun {
       minutes < minutesForAll || opener !== undefined
         ? []
         : kindsWith(cluster).filter((kind) => !this.#faults.includes(kind));
+    const unmade =
+      minutes < minutesForAll ? [] : mistakes.filter((kind) => !this.#administrator.made.includes(kind));
     return [
+      ...(unmade.length > 0
+        ? [`these kinds of mistakes did not happen in ${minutes} minutes: ${unmade.join(', ')}`]
+        : []),
       ...(few
         ? [`only ${this.#faults.length} faults happened in ${minutes} minutes; at least ${least} are needed`]
         : []),
@@ -145,7 +167,7 @@ class TortureRun {
     ];
   }
 
-  async #runStorm(storm: Storm): Promise<readonly string[]> {
+  async #runStorm(storm: Storm, mistakes: readonly PlannedMistake[]): Promise<readonly string[]> {
     const { site, say } = this;
     const quiet = new AbortController();
     const delays = [...storm.fencedFor];
@@ -153,10 +175,14 @@ class TortureRun {
     const after = (): number => (isStormy ? (delays.pop() ?? quickSwitchOnMs) : quickSwitchOnMs);
     const watching = switchOn(site, after, say, AbortSignal.any([quiet.signal, this.signal]));
     try {
+      const { ended } = await this.#administrator.accompany(mistakes);
       this.#faults.push(...(await causeFaults(site, storm, say, this.signal)));
       isStormy = false;
       await endLeftoverFaults(site);
-      const found = await this.#recover();
+      await ended;
+      let found = await this.#recover();
+      if (found.length === 0 && (await this.#administrator.afterStorm(mistakes)))
+        found = await this.#recover();
       return found.length > 0 || storm.absent === undefined ? found : await this.#removeOneNode(storm.absent);
     } finally {
       quiet.abort();
@@ -179,7 +205,7 @@ class TortureRun {
     const { ms, violation } = await waitUntilHealthy(site, options.agent, say);
     this.#recoveries.push(ms);
     if (violation !== undefined) return [violation, ...(await this.#checkAnyway())];
-    const found = await violations(site, options.agent);
+    const found = [...(await violations(site, options.agent)), ...(await this.#administrator.violations())];
     const acknowledged = site.writers.acknowledged().length;
     if (found.length === 0) say(`the cluster is healthy, and all ${acknowledged} acknowledged rows exist`);
     return found;
@@ -219,6 +245,8 @@ class TortureRun {
       ...{ elapsed_minutes: Math.round(elapsed * 10) / 10, faults: this.#faults.length },
       faults_per_minute: this.#perMinute,
       kinds: new Set(this.#faults).size,
+      mistakes: this.#administrator.made.length,
+      kinds_of_mistakes: new Set(this.#administrator.made).size,
       ...{ acknowledged: acknowledged.length, refused: count('refused'), warned: count('warned') },
       primaries: primaryPeriods(acknowledged).length,
       longest_stall_ms: Math.round(longestStall(acknowledged)),

@@ -1,8 +1,7 @@
 import { machineClock } from '../../bench/clock.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { messageOf } from '../../playground/errors.js';
-import type { Cluster } from '../acceptance/cluster.js';
-import { archiveFolder, backupHost, configureArchive, disturbArchive } from './archive.js';
+import { archiveSettings, backupHost, disturbArchive } from './archive.js';
 import { longTransaction, pauseReplay } from './bad-sessions.js';
 import {
   changeLimit,
@@ -27,26 +26,6 @@ const correctionMs = 60_000;
 /** Long enough for the transaction to be open when the power fails. */
 const untilPowerCutMs = 60_000;
 
-/** Makes the settings that need a restart, and reboots the hosts. Call this before the clients start. */
-export async function prepareForMistakes(cluster: Cluster, kinds: readonly MistakeKind[]): Promise<void> {
-  const [hasArchive, hasLimits] = [needsArchive(kinds), kinds.some((kind) => kind.endsWith('limit'))];
-  if (!hasArchive && !hasLimits) return;
-  const usual = limits.map(({ name, usual: value }) => `${name} = ${value}`);
-  await Promise.all(cluster.nodes.map((node) => cluster.output(node, ...editCommand('usual limits', usual))));
-  if (hasArchive) await configureArchive(cluster);
-  const { playground } = cluster;
-  await playground.kill(backupHost);
-  await playground.start(backupHost);
-  if (hasArchive)
-    await cluster.output(
-      backupHost,
-      ...asPostgres('mkdir', `${archiveFolder}/wal`, `${archiveFolder}/drafts`),
-    );
-  await Promise.all(cluster.nodes.map((node) => playground.kill(node)));
-  await Promise.all(cluster.nodes.map((node) => playground.start(node)));
-  await cluster.heal();
-}
-
 /** Makes the planned mistakes, and checks what they must not cause. */
 export class Administrator {
   /** The mistakes that have happened. */
@@ -58,6 +37,23 @@ export class Administrator {
     private readonly say: (what: string) => void,
     private readonly signal: AbortSignal,
   ) {}
+
+  /** Makes the settings that need a restart, and reboots the nodes. Call this first. */
+  async prepare(): Promise<void> {
+    const { kinds } = this;
+    const { cluster } = this.site;
+    const lines = [
+      ...(kinds.some((kind) => kind.endsWith('limit'))
+        ? limits.map(({ name, usual }) => `${name} = ${usual}`)
+        : []),
+      ...(needsArchive(kinds) ? archiveSettings : []),
+    ];
+    if (lines.length === 0) return;
+    await Promise.all(cluster.nodes.map((node) => cluster.output(node, ...editCommand('start', lines))));
+    await Promise.all(cluster.nodes.map((node) => cluster.playground.kill(node)));
+    await Promise.all(cluster.nodes.map((node) => cluster.playground.start(node)));
+    this.say('all nodes were switched off and on, so that they use the settings for the mistakes');
+  }
 
   /** Call this once, on a healthy cluster. */
   async begin(): Promise<void> {
@@ -171,15 +167,14 @@ export class Administrator {
     if (mistake?.end === undefined) return;
     await this.site.wait(Math.max(0, afterMs));
     const end = machineClock() + correctionMs;
-    for (;;) {
-      const how = await mistake.end();
-      if (how !== undefined) return this.say(`  ${how}`);
-      if (machineClock() > end)
-        return this.say(
-          `  the administrator could not end '${kind}': its member did not answer for ${seconds(correctionMs)}`,
-        );
+    let how = await mistake.end();
+    while (how === undefined && machineClock() < end) {
       await this.site.wait(retryMs);
+      how = await mistake.end();
     }
+    this.say(
+      `  ${how ?? `'${kind}' could not be ended: its member did not answer for ${seconds(correctionMs)}`}`,
+    );
   }
 
   async #createRestorePoint(): Promise<void> {

@@ -1,7 +1,8 @@
+import { asPostgres } from '../../playground/cluster.js';
 import { shareFolder } from '../../playground/shared-folder.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import type { PlannedMistake } from './mistake-schedule.js';
-import { editCommand, trySql, type Mistake } from './mistake-tools.js';
+import { trySql, type Mistake } from './mistake-tools.js';
 import type { Site } from './site.js';
 
 /** Where all hosts see the archive. inside/archive.sh has this path, too. */
@@ -10,12 +11,19 @@ export const archiveFolder = '/mnt/archive';
 export const backupHost = 'client01';
 const script = 'sh /opt/pgcm/test/torture/inside/archive.sh';
 export const restoreCommand = `restore_command = '${script} get %f %p'`;
+export const archiveSettings = [
+  'archive_mode = on',
+  `archive_command = '${script} put %f %p'`,
+  restoreCommand,
+];
 
-/** Creates the archive, and configures the nodes for it. This takes effect when all hosts have booted again. */
-export async function configureArchive(cluster: Cluster): Promise<void> {
-  await shareFolder(cluster.playground, archiveFolder);
-  const lines = ['archive_mode = on', `archive_command = '${script} put %f %p'`, restoreCommand];
-  await Promise.all(cluster.nodes.map((node) => cluster.output(node, ...editCommand('archive', lines))));
+/** Call this before the clients start, because it reboots their host. The nodes see the archive after their next boot. */
+export async function createArchive(cluster: Cluster): Promise<void> {
+  const { playground } = cluster;
+  await shareFolder(playground, archiveFolder);
+  await playground.kill(backupHost);
+  await playground.start(backupHost);
+  await cluster.output(backupHost, ...asPostgres('mkdir', `${archiveFolder}/wal`, `${archiveFolder}/drafts`));
 }
 
 /** Makes the archive slow, or makes it fail. Then fills some WAL files, so that the primary has a backlog. */

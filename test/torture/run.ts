@@ -5,13 +5,14 @@ import { machineClock } from '../../bench/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { testWithoutOneNode, waitUntilHealthy } from './recovery.js';
-import { Administrator, prepareForMistakes } from './administrator.js';
+import { Administrator } from './administrator.js';
+import { createArchive } from './archive.js';
 import { violations } from './checks.js';
 import { FaultSchedule, type Storm } from './schedule.js';
 import { collectEvidence } from './evidence.js';
 import { kindsWith, type FaultKind } from './kinds.js';
 import { longestStall, primaryPeriods } from './ledger.js';
-import { MistakeSchedule, type PlannedMistake } from './mistake-schedule.js';
+import { MistakeSchedule, needsArchive, type PlannedMistake } from './mistake-schedule.js';
 import type { TortureOptions } from './options.js';
 import { testOutdatedRecord } from './outdated-record.js';
 import { Site } from './site.js';
@@ -58,7 +59,7 @@ export async function torture(
 ): Promise<TortureResult> {
   const folder = join(options.out, `seed-${options.seed}-${new Date().toISOString().replaceAll(':', '')}`);
   mkdirSync(folder, { recursive: true });
-  await prepareForMistakes(cluster, options.mistakes);
+  if (needsArchive(options.mistakes)) await createArchive(cluster);
   const timeline = new Timeline(join(folder, 'timeline.txt'), print);
   const say = (what: string): void => timeline.say(what);
   const stop = new AbortController();
@@ -112,6 +113,7 @@ class TortureRun {
   async run(): Promise<readonly string[]> {
     const schedule = new FaultSchedule(this.options.seed, this.options.cluster, this.options.opener);
     const mistakes = new MistakeSchedule(this.options.seed, this.options.mistakes);
+    await this.#administrator.prepare();
     const first = await this.#recover();
     if (first.length > 0) return first;
     await this.#administrator.begin();

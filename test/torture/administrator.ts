@@ -24,7 +24,7 @@ const retryMs = 1_000;
 /** How long the administrator tries to reach a member, to end a mistake. */
 const correctionMs = 60_000;
 /** Long enough for the transaction to be open when the power fails. */
-const untilPowerCutMs = 60_000;
+const untilPowerCutMs = 30_000;
 
 /** Makes the planned mistakes, and checks what they must not cause. */
 export class Administrator {

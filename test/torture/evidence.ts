@@ -61,3 +61,18 @@ export async function collectEvidence(site: Site, folder: string): Promise<void>
   const records = site.writers.records.map((record) => JSON.stringify(record));
   writeFileSync(join(folder, 'clients.jsonl'), `${records.join('\n')}\n`);
 }
+
+/** Returns one line for each node whose PostgreSQL accepts no connections, with the last error in its log. */
+export async function lastErrors(site: Site): Promise<readonly string[]> {
+  // Refused logins and failed attempts to stream fill the log, but rarely are the cause.
+  const noise = 'the database system is|could not connect to the primary';
+  const script = `pg_isready -q || { echo "does not accept connections. Its last error:"
+    grep -Ehv '${noise}' /var/log/postgresql/*.log | grep -E -A 1 'FATAL|PANIC' | tail -n 2; }`;
+  const found = await Promise.all(
+    (await site.nodes()).map(async (node) => {
+      const { stdout } = await site.attempt(node, 'sh', '-c', script);
+      return stdout === '' ? [] : [`PostgreSQL on ${node} ${stdout.trim().replaceAll('\n', ' ')}`];
+    }),
+  );
+  return found.flat();
+}

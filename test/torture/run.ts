@@ -9,7 +9,7 @@ import { Administrator } from './administrator.js';
 import { createArchive } from './archive.js';
 import { violations } from './checks.js';
 import { FaultSchedule, type Storm } from './schedule.js';
-import { collectEvidence } from './evidence.js';
+import { collectEvidence, lastErrors } from './evidence.js';
 import { kindsWith, type FaultKind } from './kinds.js';
 import { longestStall, primaryPeriods } from './ledger.js';
 import { MistakeSchedule, needsArchive, type PlannedMistake } from './mistake-schedule.js';
@@ -78,7 +78,10 @@ export async function torture(
       ended.throwIfAborted();
       return [`the test could not go on: ${messageOf(error)}`];
     });
-    if (found.length > 0) await collectEvidence(site, folder);
+    if (found.length > 0) {
+      await collectEvidence(site, folder);
+      for (const error of await lastErrors(site)) say(error);
+    }
     for (const violation of found) say(`VIOLATION: ${violation}`);
     return { violations: found, folder, figures: { ...schedule.figures(), violations: found.length } };
   } finally {

@@ -103,8 +103,8 @@ export const plants: readonly Plant[] = [
       },
       {
         file: 'dist/src/postgres/sync/entitlement-updater.js',
-        find: 'await this.#write(read, this.#kept(read, standbys), signal);',
-        replace: 'const writeLate = () => this.#write(read, this.#kept(read, standbys), signal);',
+        find: 'await this.#write(read, this.#kept(read, standbys), signal)',
+        replace: 'const writeLate = () => this.#write(read, this.#kept(read, standbys), signal)',
       },
       {
         file: 'dist/src/postgres/sync/entitlement-updater.js',

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
+import { promisify } from 'node:util';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { edit, powerCut, roles, until } from './native-mistakes.js';
@@ -50,6 +52,29 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     await powerCut(cluster);
     for (const member of cluster.members) member.start();
     assert.equal(await rows((await roles(cluster)).primary), 0);
+  });
+
+  it('a lower max_connections takes effect after the steps in docs/settings.md', async () => {
+    const { primary, standby } = await begin(2);
+    for (const member of cluster.members) await edit(member, 'max_connections = 40');
+    const pgCtl = ({ folder, data }: NativeMember, ...args: string[]) =>
+      promisify(execFile)(
+        join(folder, 'programs', 'pg_ctl'),
+        ['-D', data, '-p', join(folder, 'programs', 'postgres'), ...args],
+        { cwd: '/' },
+      );
+    assert.equal((await primary.pgcm('maintenance', 'on')).status, 0);
+    await Promise.all(cluster.members.map((member) => member.logs(/has stopped all automatic actions/)));
+    await pgCtl(primary, 'stop');
+    rmSync(join(primary.data, 'standby.signal'));
+    await pgCtl(primary, 'start', '--log', join(primary.folder, 'postgresql.log'));
+    assert.equal((await primary.pgcm('maintenance', 'off')).status, 0);
+    await roles(cluster);
+    await primary.ask('INSERT INTO t VALUES (1)');
+    await until(cluster, 'the standby has the row', async () => (await rows(standby)) === 1);
+    await pgCtl(standby, 'stop', '--no-wait');
+    for (const member of cluster.members) await shows(member, 'max_connections', /^40$/);
+    assert.equal((await roles(cluster)).primary, primary);
   });
 
   it('a standby keeps replaying, and can take over, after a member with higher limits became the primary', async () => {

@@ -212,9 +212,14 @@ export function recordsDocument(entries: readonly RecordEntry[] = allRecords): s
   return [INTRODUCTION, ...entries.map(section)].join('\n');
 }
 
-function section({ title, where, about, record }: RecordEntry): string {
-  const schema = z.toJSONSchema(record.schema, { io: 'input', unrepresentable: 'any' }) as Schema;
-  const rows = fieldsOf(schema, '').map(({ path, type, about: text }) => [
+/** The path, type and description of every field of a record. */
+export function fieldRows({ record }: RecordEntry): readonly Row[] {
+  return fieldsOf(z.toJSONSchema(record.schema, { io: 'input', unrepresentable: 'any' }) as Schema, '');
+}
+
+function section(entry: RecordEntry): string {
+  const { title, where, about } = entry;
+  const rows = fieldRows(entry).map(({ path, type, about: text }) => [
     code(path),
     escapeBars(type),
     escapeBars(text),

@@ -32,10 +32,10 @@ Commands (add -- --help for their options)
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package
   test           runs tests. Without arguments: lint, the unit tests, the model, and the most important tests against
-                 the real PostgreSQL, PgBouncer, etcd and Pacemaker
+                 the real PostgreSQL, PgBouncer, etcd, Pacemaker and Patroni, and the installation on Debian hosts
 
 Arguments of npm test
-  all            every test; takes about half an hour
+  all            every test; takes about 40 minutes, and needs micromamba
   PART           one or more of: lint, unit, model, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
                  releases (runs contract tests and a switchover on the other Debian release: 13 if you use 12, and

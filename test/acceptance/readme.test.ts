@@ -29,6 +29,7 @@ describe("the README's installation on Debian hosts", () => {
     // The input answers apt's question.
     const typed = { timeoutMs: 300_000, input: 'y\n' };
     const tokens = tokensIn(await hosts.check(init.host, init.command, typed));
+    assert.notEqual(tokens.app, tokens.database);
     await Promise.all(
       joins.map(({ host, command }) =>
         hosts.check(host, command.replace('…', host === 'app1' ? tokens.app : tokens.database), typed),

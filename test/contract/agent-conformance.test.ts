@@ -49,8 +49,12 @@ describe('OCF conformance of the pgcm resource agent', () => {
     const parser = new XMLParser({ ignoreAttributes: false, attributeNamePrefix: '' });
     const { parameter } = META_DATA.parse(parser.parse(stdout))['resource-agent'].parameters;
     const own = [...readFileSync(AGENT, 'utf8').matchAll(/parameter\('([a-z_]+)'/g)].map(([, name]) => name);
-    // The agent script does not read `rewind` and `rebuild` itself. It passes them on to pgcm supervise.
-    assert.deepEqual(new Set(parameter.map(({ name }) => name)), new Set([...own, 'rewind', 'rebuild']));
+    // The agent script does not read these parameters itself. It passes them on to pgcm supervise.
+    const passed = [
+      ...['rewind', 'rebuild', 'config', 'bindir', 'pgport', 'socketdir', 'logfile', 'repuser'],
+      ...['conninfo_opt', 'sync_mode', 'statedir'],
+    ];
+    assert.deepEqual(new Set(parameter.map(({ name }) => name)), new Set([...own, ...passed]));
     for (const { name, longdesc } of parameter) assert.ok(longdesc['#text'].length > 10, name);
   });
 

@@ -86,7 +86,10 @@ describe('the failover lock', () => {
     const text = await servers.etcdctl(['get', key ?? '', '-w', 'json']);
     const { kvs } = JSON.parse(text) as { kvs: { create_revision: number; value: string }[] };
     assert.equal(BigInt(kvs[0]?.create_revision ?? 0), held.revision);
-    assert.deepEqual(JSON.parse(Buffer.from(kvs[0]?.value ?? '', 'base64').toString()), holder);
+    assert.deepEqual(JSON.parse(Buffer.from(kvs[0]?.value ?? '', 'base64').toString()), {
+      ...holder,
+      format: 1,
+    });
     // Compare the lease id as text, because a double cannot hold every int64.
     const lease = /"lease":(\d+)/.exec(text)?.[1] ?? '';
     assert.equal(key, `/master/${BigInt(lease).toString(16)}`);

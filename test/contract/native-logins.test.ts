@@ -52,6 +52,20 @@ describe('a native cluster in which nobody can log in to a member', () => {
     }
   }
 
+  it('a primary on which logins wait for a lock is replaced', async () => {
+    const [old, next] = await roles();
+    // The lock reaches the standby too. So its promotion depends on the connections that pgcm opens in advance.
+    const unused = `SELECT count(*)::int FROM pg_stat_activity WHERE application_name = 'pgcm' AND query = ''`;
+    await eventually(async () => Number(await next.ask(unused)) >= 2, { limit });
+    const client = old.client();
+    await client.connect();
+    await client.query('BEGIN; LOCK pg_db_role_setting');
+    await eventually(async () => (await cluster.record())?.primary === next.name, { limit }).catch(() =>
+      assert.fail(cluster.story()),
+    );
+    await cluster.isComplete();
+  });
+
   it('a primary with a frozen postmaster is replaced, and comes back as a standby', async () => {
     const [old, next] = await roles();
     const { postmaster } = old;
@@ -105,14 +119,5 @@ describe('a native cluster in which nobody can log in to a member', () => {
     } finally {
       await Promise.all(clients.map((client) => client.end()));
     }
-  });
-
-  it('a primary on which logins wait for a lock is replaced', async () => {
-    const [old, next] = await roles();
-    const client = old.client();
-    await client.connect();
-    await client.query('BEGIN; LOCK pg_db_role_setting');
-    await eventually(async () => (await cluster.record())?.primary === next.name, { limit });
-    await cluster.isComplete();
   });
 });

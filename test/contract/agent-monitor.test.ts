@@ -99,6 +99,8 @@ describe('what Pacemaker learns about the members', () => {
 
   it('monitor fails if only the postmaster is frozen, so that open connections still work', async () => {
     const { postmaster } = pg01;
+    // The process ID 0 would freeze the test itself.
+    assert.notEqual(postmaster, 0, 'PostgreSQL is not running');
     sendSignal(postmaster, 'SIGSTOP');
     try {
       const { said } = await pg01.becomes(OCF.generic, { probe_timeout: '1' });

@@ -2,6 +2,11 @@
 export interface ArchiveStanding {
   /** The timeline of the confirmed primary. Undefined if etcd has no record that can be trusted. */
   readonly timeline: number | undefined;
+  /**
+   * The system identifier of the data whose unarchived files pgcm may move in the background. Undefined in maintenance
+   * mode, and if this member belongs to no cluster.
+   */
+  readonly managedSystem?: string | undefined;
   readonly isPrimary: boolean;
   /** Whether this member may be promoted. */
   readonly isEntitled: boolean;

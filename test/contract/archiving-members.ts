@@ -2,6 +2,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ArchiveStanding } from '../../src/domain/archive.js';
 import { archiveBacklog, type ArchiveBacklog } from '../../src/postgres/server/archive-backlog.js';
+import { WalSpool } from '../../src/postgres/server/wal-spool.js';
 import { eventually } from '../support/eventually.js';
 import type { ManagedMember, Members } from './server-members.js';
 import { WalArchive } from './wal-archive.js';
@@ -11,7 +12,9 @@ const never = new AbortController().signal;
 /** Members with one WAL archive. The test plays the part of etcd, and says which promotion is confirmed. */
 export class ArchivingMembers {
   readonly archive = new WalArchive();
+  isInMaintenance = false;
   readonly #members: Members;
+  #system: string | undefined;
   #record: { readonly primary: ManagedMember; readonly timeline: number } | undefined;
   #stop = new AbortController();
   #keepers: Promise<void>[] = [];
@@ -24,6 +27,7 @@ export class ArchivingMembers {
   async first(settings = this.archive.settings()): Promise<ManagedMember> {
     const one = await this.#members.add('pg01');
     one.member.configure(`${settings}\nwal_keep_size = 0`);
+    this.#system = (await WalSpool.of(one.member.options))?.systemIdentifier;
     this.keep(one);
     await one.server.start(undefined, never);
     await this.promote(one, 2);
@@ -59,7 +63,15 @@ export class ArchivingMembers {
     const standing = (): ArchiveStanding => {
       const { primary = one, timeline } = this.#record ?? {};
       const isPrimary = primary === one;
-      return { timeline, isPrimary, isEntitled: true, isClaiming: false, hasOtherPrimary: !isPrimary };
+      const managedSystem = this.isInMaintenance ? undefined : this.#system;
+      return {
+        timeline,
+        managedSystem,
+        isPrimary,
+        isEntitled: true,
+        isClaiming: false,
+        hasOtherPrimary: !isPrimary,
+      };
     };
     this.#keepers.push(one.server.archive.run(standing, this.#stop.signal));
   }

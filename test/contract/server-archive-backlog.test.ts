@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { spoolRoot } from '../../src/postgres/server/wal-spool.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, backlogOf, readyOn, shows, walPath } from './archiving-members.js';
 import { Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -12,6 +12,8 @@ import { fillSegment, type WalArchive } from './wal-archive.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
+
+export const onlyInFullRun = 'it waits for retries of the archive, and native-archive tests the usual case';
 
 describe('the WAL files that a primary has not archived', () => {
   let members: Members;
@@ -99,6 +101,18 @@ describe('the WAL files that a primary has not archived', () => {
     cluster.keep(one);
     await archive.gets(...files);
     await shows(one, 'wal_keep_size', '0');
+  });
+
+  it('are archived even if PostgreSQL stays down, but are left alone in maintenance mode', async () => {
+    const one = await cluster.first();
+    cluster.isInMaintenance = true;
+    archive.set('failing');
+    const file = await fillSegment(one.member);
+    await one.server.stop('immediate', never);
+    archive.set('working');
+    await stays(() => readyOn(one).length === 1, 2_500);
+    cluster.isInMaintenance = false;
+    await archive.gets(file);
   });
 
   it('are not blocked by a file that the archive already has, in the spool or in the archiver', async () => {

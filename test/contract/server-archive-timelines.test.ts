@@ -97,6 +97,21 @@ describe('timelines and the WAL archive', () => {
     assert.equal(await one.member.ask('SELECT failed_count::int FROM pg_stat_archiver'), 0);
   });
 
+  it('with archive_mode = always, a standby does not archive its own failed promotion either', async () => {
+    const one = await cluster.first(archive.settings({ mode: 'always' }));
+    await one.server.stop('immediate', never);
+    await one.server.start(undefined, never);
+    await one.server.promote(3, never);
+    await one.member.ask('SELECT pg_switch_wal()');
+    await one.server.stop('immediate', never);
+    await one.server.start(undefined, never);
+    const ofPromotion = (): string[] => archive.names().filter((name) => name.startsWith('00000003'));
+    await stays(() => ofPromotion().length === 0, 1_200);
+    await cluster.promote(one, 4);
+    await archive.gets('00000003.history', '00000004.history');
+    await eventually(() => ofPromotion().length >= 2);
+  });
+
   it('a new pgcm process ends the pauses of a promotion, and puts back values from ALTER SYSTEM', async () => {
     const one = await cluster.first();
     await cluster.endKeepers();

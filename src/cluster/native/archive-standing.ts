@@ -7,6 +7,7 @@ export function archiveStanding(shared: SharedState, member: string): ArchiveSta
   const { timeline, primary, entitled, claim } = shared.trusted ?? {};
   return {
     timeline,
+    managedSystem: shared.maintenance ? undefined : shared.seen?.system,
     isPrimary: primary === member,
     isEntitled: entitled?.has(member) === true,
     isClaiming: claim?.member === member && shared.isClaimed,

@@ -73,8 +73,8 @@ export class ArchiveKeeper implements ArchiveKeeping {
   }
 
   async #upkeep(spool: WalSpool, standing: Standing, signal: AbortSignal): Promise<void> {
-    const { timeline, isPrimary, isClaiming } = standing() ?? {};
-    if (isClaiming === true) return;
+    const { timeline, managedSystem, isPrimary, isClaiming } = standing() ?? {};
+    if (isClaiming === true || managedSystem !== spool.systemIdentifier) return;
     await relieveArchiver(this.#options, spool, signal);
     if (timeline === undefined || isPrimary !== true) return;
     if (this.#histories.timeline !== timeline) this.#histories = { timeline, attempts: 0, dueAt: 0 };

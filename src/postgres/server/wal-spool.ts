@@ -19,9 +19,11 @@ const RESERVE = 1024 ** 3;
  * for their WAL files.
  */
 export class WalSpool {
+  readonly systemIdentifier: string;
   readonly folder: string;
 
   constructor(options: Place, systemIdentifier: string) {
+    this.systemIdentifier = systemIdentifier;
     this.folder = join(spoolRoot(options), systemIdentifier);
   }
 

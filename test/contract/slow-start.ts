@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
@@ -10,11 +10,12 @@ import { join } from 'node:path';
 export function delayStartup(data: string): () => Promise<void> {
   const file = join(data, 'pg_logical', 'replorigin_checkpoint');
   const content = readFileSync(file);
-  rmSync(file);
+  // The file itself comes back later, because PostgreSQL must own it.
+  const kept = `${file}.kept`;
+  renameSync(file, kept);
   execFileSync('mkfifo', [file]);
   return async () => {
     await writeFile(file, content);
-    rmSync(file);
-    writeFileSync(file, content);
+    renameSync(kept, file);
   };
 }

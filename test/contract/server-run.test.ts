@@ -212,7 +212,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('when pgcm restarts an old primary, it first saves pending WAL, and removes a leftover .history file', async () => {
+  it('when pgcm restarts an old primary, it archives pending WAL, and removes a leftover .history file', async () => {
     const archive = join(member.folder, 'archive');
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);
@@ -224,7 +224,13 @@ describe('starting and stopping the local PostgreSQL', () => {
     const history = join(member.options.dataDirectory, 'pg_wal', '00000003.history');
     writeFileSync(history, '# a placeholder\n');
     await server.start(undefined, never);
-    assert.ok((await (await WalSpool.of(member.options))?.names())?.includes(file));
+    mkdirSync(archive);
+    const stop = new AbortController();
+    const managedSystem = (await WalSpool.of(member.options))?.systemIdentifier;
+    const roles = { isPrimary: true, isEntitled: true, isClaiming: false, hasOtherPrimary: false };
+    const keeper = server.archive.run(() => ({ timeline: 2, managedSystem, ...roles }), stop.signal);
+    await eventually(() => existsSync(join(archive, file))).finally(() => stop.abort());
+    await keeper;
     assert.ok(!existsSync(history));
     assert.deepEqual(members.log.lines, []);
   });

@@ -6,6 +6,8 @@ import type { Checkup, ServerCheckup } from '../../src/domain/checkup.js';
 import { barrierAround } from '../../src/domain/synchronous-names.js';
 import { checkupMessage } from '../../src/grpc/checkup.js';
 import { PostgresDoctor } from '../../src/postgres/checkup/doctor.js';
+import type { Connection, Row } from '../../src/postgres/client/connection.js';
+import { PAUSABLE, Pauses } from '../../src/postgres/server/archive-pauses.js';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
@@ -185,6 +187,20 @@ describe('the checkup of a real PostgreSQL', () => {
     // The sessions of pgcm have their own statement_timeout.
     assert.ok(found.settings.some(({ name, value }) => name === 'statement_timeout' && value === '1h'));
     assert.doesNotMatch(JSON.stringify(found), /hunter2|primary_conninfo/);
+  });
+
+  it('does not compare the settings that pgcm has paused', async () => {
+    append('postgresql.auto.conf');
+    const pauses = await Pauses.read(primary.data);
+    const paused = PAUSABLE.filter((name) => version >= 15 || name !== 'archive_library').toSorted();
+    for (const name of paused) pauses.pause(name);
+    const client = await primary.connect();
+    const connection = { query: async (sql: string) => (await client.query(sql)).rows as readonly Row[] };
+    await pauses.alter(connection as Connection).finally(() => client.end());
+    await reload();
+    await until(({ uncompared }) => uncompared.join() === paused.join());
+    const { configErrors, settings } = await check();
+    assert.deepEqual([configErrors, settings.filter(({ name }) => paused.join().includes(name))], [[], []]);
   });
 
   it('works with a role that has only pg_monitor, and says what that role may not read', async () => {

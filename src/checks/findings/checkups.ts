@@ -94,7 +94,7 @@ function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: b
   }
   if (held.length > 0) {
     const text = `the configured value of ${held.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
-    const wayOut = 'see "Change a setting that needs a restart" in docs/operations.md';
+    const wayOut = 'see docs/settings.md';
     yield { kind, endangers: 'never', text, wayOut };
   }
 }

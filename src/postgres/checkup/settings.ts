@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { ServerCheckup, Setting } from '../../domain/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { PAUSED_COMMAND } from '../server/settings.js';
 import type { FileSetting } from './config-errors.js';
 
 /** Settings that name the host, depend on the member's role, or are written by a cluster manager. */
@@ -27,12 +28,9 @@ const SECRET = /conninfo|passphrase|secret|token|password(?!_encryption)|key$/;
 const HARMLESS_TEXT =
   /^(\w+_libraries|archive_library|search_path|datestyle|timezone|log_timezone|lc_\w+|log_line_prefix|log_destination|default_\w+|temp_tablespaces)$/;
 
-/** pgcm overrides these in postgresql.auto.conf for a while, during a promotion or to protect the WAL archive. */
-const OVERRIDDEN_AT_TIMES = ['archive_command', 'archive_library', 'restore_command', 'wal_recycle'];
-
 const SETTINGS = `
   SELECT lower(name) AS name, current_setting(name) AS value, vartype, source, boot_val,
-         setting = boot_val AS is_default, sourcefile LIKE '%postgresql.auto.conf' AS is_auto
+         setting = boot_val AS is_default, current_setting('pgcm.paused_' || name, true) <> '' AS has_note
   FROM pg_settings WHERE source NOT IN ('default', 'override', 'environment variable') ORDER BY 1`;
 
 /**
@@ -46,14 +44,15 @@ export async function comparableSettings(
   const rows = (await connection.query(SETTINGS)).filter(({ name }) => {
     return !PER_MEMBER.test(textOf(name)) && !SECRET.test(textOf(name));
   });
-  const isOverriding = rows.some(({ name, value }) => isOverridable(name) && /\bpgcm\b/.test(textOf(value)));
   const settings: Setting[] = [];
   const uncompared: string[] = [];
   for (const row of rows) {
     const name = textOf(row['name']);
     // With any other source, pgcm's own session, its role or the command line hides the configured value.
     const isHidden = row['source'] !== 'configuration file';
-    if (isHidden ? inFiles === undefined : isOverriding && isOverridable(name) && row['is_auto'] === true) {
+    // pgcm pauses some settings for a while, to protect the WAL archive: see ../server/archive-pauses.ts.
+    const isPaused = row['has_note'] === true || textOf(row['value']).startsWith(PAUSED_COMMAND);
+    if (isPaused || (isHidden && inFiles === undefined)) {
       uncompared.push(name);
       continue;
     }
@@ -63,10 +62,6 @@ export async function comparableSettings(
     settings.push({ name, value: isShown ? value.slice(0, 200) : checksumOf(value) });
   }
   return { settings, uncompared };
-}
-
-function isOverridable(name: unknown): boolean {
-  return OVERRIDDEN_AT_TIMES.includes(textOf(name));
 }
 
 /** Only 16 bits, so that the checksum is of little use for guessing a password. */

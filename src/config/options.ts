@@ -498,9 +498,8 @@ export const options = {
     default: 10_000,
     commands: ['supervise'],
     explain:
-      'Only with cluster-manager = "native": how long a test write on the primary may hang. After this ' +
-      'time, the primary counts as lost, even if it accepts connections. Until then, clients wait for ' +
-      'their commits.',
+      'Only with cluster-manager = "native": how long a test write or a new login on the primary may hang. After ' +
+      'this time, the primary counts as lost, even if open connections still work. Until then, clients wait.',
   }),
   'isolation-timeout': option({
     kind: duration(),

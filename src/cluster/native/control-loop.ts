@@ -92,6 +92,8 @@ export class ControlLoop implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
+    // A director restarts the loop for each order. The failure of an earlier order must not fail this one.
+    this.#problem = undefined;
     try {
       await this.#run(signal);
     } finally {

@@ -143,7 +143,7 @@ export const decisions = [
     name: 'untrusted',
     when: { record: 'untrusted' },
     action: 'wait',
-    why: 'the record in etcd is lost, is outdated, or belongs to another cluster',
+    why: 'the record in etcd is lost, is outdated, cannot be read by this build, or belongs to another cluster',
   },
   {
     name: 'frozen',

@@ -2,6 +2,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import {
   appendFileSync,
   closeSync,
+  existsSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -192,11 +193,11 @@ exec ${BINARIES}/postgres "$@"
     );
   }
 
+  /** The end of the logs of pgcm and of PostgreSQL. */
   lastLines(): string {
-    return this.log
-      .slice(-15)
-      .map((line) => JSON.stringify(line))
-      .join('\n');
+    const file = join(this.folder, 'postgresql.log');
+    const postgres = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
+    return [...this.log.slice(-15).map((line) => JSON.stringify(line)), ...postgres.slice(-15)].join('\n');
   }
 
   /** The process ID in postmaster.pid, or 0 if this file is missing. */

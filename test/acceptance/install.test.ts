@@ -263,8 +263,9 @@ describe('the installation that the README describes', () => {
     const hasLeft = async (): Promise<boolean> =>
       (await hosts.run(removed, 'test ! -e /etc/pgcm -a ! -e /var/lib/pgcm')).status === 0;
     await eventually(hasLeft, { limit: 120_000, every: 1_000, what: `${removed} has left` });
-    const isRunning = "pgrep --full 'postgres .*/pgc[m]'";
-    assert.equal((await hosts.run(removed, isRunning)).status, 1);
+    const control = 'cd / && runuser -u postgres -- /usr/lib/postgresql/*/bin/pg_ctl';
+    const { stdout } = await hosts.run(removed, `${control} status -D /var/lib/postgresql/*/pgcm`);
+    assert.match(stdout, /no server running/);
     await isWell('pg01');
     assert.doesNotMatch(await status('pg01'), new RegExp(`^${removed} `, 'm'));
     await hosts.check(removed, await hosts.check('pg01', 'pgcm token'), { timeoutMs: 300_000 });

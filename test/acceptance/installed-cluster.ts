@@ -35,12 +35,27 @@ export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string>
   return said;
 }
 
-/** Runs `pgcm failover` on the host `on`, and checks that the application host then writes to the target. */
-export async function switchOver(hosts: Hosts, on: ReadmeHost, target: ReadmeHost): Promise<void> {
+export const databaseHosts: readonly ReadmeHost[] = ['pg01', 'pg02', 'pg03'];
+
+/** The primary, as the application host sees it. */
+export async function primaryOf(hosts: Hosts): Promise<ReadmeHost> {
+  const address = await sql(hosts, 'app1', 'select host(inet_server_addr()) where not pg_is_in_recovery()');
+  return databaseHosts.find((name) => readmeHosts[name] === address) ?? assert.fail('app1 uses no primary');
+}
+
+/** Waits until all is well. @returns the synchronous standby, which is the target of the next switchover */
+export async function targetOf(hosts: Hosts, on: ReadmeHost): Promise<ReadmeHost> {
+  const status = await untilWell(hosts, on);
+  const isSync = (name: string): boolean => new RegExp(`^${name} +\\S+ +standby +sync `, 'm').test(status);
+  return databaseHosts.find(isSync) ?? assert.fail(`there is no synchronous standby:\n${status}`);
+}
+
+/** Runs `pgcm failover` on the host `on`, and checks that the application host then uses another primary. */
+export async function switchOver(hosts: Hosts, on: ReadmeHost): Promise<void> {
   await untilWell(hosts, on);
-  await hosts.check(on, `pgcm failover --to ${target}`, { timeoutMs: 120_000 });
-  const server = 'select host(inet_server_addr()), pg_is_in_recovery()';
-  assert.equal(await sql(hosts, 'app1', server), `${readmeHosts[target]}|f`);
+  const old = await primaryOf(hosts);
+  await hosts.check(on, 'pgcm failover', { timeoutMs: 120_000 });
+  assert.notEqual(await primaryOf(hosts), old);
 }
 
 /** Clients that insert rows through the PgBouncer of their own host, and never repeat a failed insert. */

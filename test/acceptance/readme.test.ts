@@ -41,7 +41,7 @@ describe("the README's installation on Debian hosts", () => {
 
   it('moves its primary while an application writes, without an error or a lost row', async () => {
     const writers = await Writers.start(hosts, ['app1']);
-    await switchOver(hosts, 'pg01', 'pg02');
+    await switchOver(hosts, 'pg01');
     await writers.stopAndCheck();
     await untilWell(hosts, 'pg01');
   });

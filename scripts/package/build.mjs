@@ -74,10 +74,9 @@ function optionsOf(args) {
   };
   try {
     const { values } = parseArgs({ args, options });
-    if (Object.hasOwn(architectures, values.arch)) {
-      return { architecture: values.arch, isLocal: values['local-node'] };
-    }
-    throw new Error(`--arch: '${values.arch}' is not ${Object.keys(architectures).join(' or ')}`);
+    const architecture = String(values.arch);
+    if (Object.hasOwn(architectures, architecture)) return { architecture, isLocal: values['local-node'] };
+    throw new Error(`--arch: '${architecture}' is not ${Object.keys(architectures).join(' or ')}`);
   } catch (error) {
     throw new Problem(`${error.message} (see: npm run package -- --help)`, 2);
   }

@@ -25,7 +25,7 @@ export async function benchStart({ runs, release, print, signal }: StartOptions)
   const patient = { timeoutMs: 10 * 60_000, signal };
   // The host measures the time itself, because entering the host takes longer than the command.
   const measure = async (command: string): Promise<Spread> => {
-    const timed = `TIMEFORMAT=%R; for run in $(seq ${runs}); do time ${command} >/dev/null || exit; done 2>&1`;
+    const timed = `TIMEFORMAT=%R; for run in $(seq ${runs}); do time ${command} &>/dev/null || exit; done 2>&1`;
     const lines = (await hosts.check(host, timed, patient)).trim().split('\n');
     return spread(lines.map((seconds) => Number(seconds) * 1_000));
   };

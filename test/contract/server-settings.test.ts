@@ -1,5 +1,15 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, closeSync, openSync, readFileSync, statSync, writeSync, chmodSync } from 'node:fs';
+import {
+  appendFileSync,
+  closeSync,
+  mkdirSync,
+  writeFileSync,
+  openSync,
+  readFileSync,
+  statSync,
+  writeSync,
+  chmodSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { LostWal } from '../../src/domain/server.js';
@@ -168,6 +178,20 @@ describe('settings that an administrator may leave, change or mistype', () => {
     const { unfit, advice } = await standby.server.fitness(never);
     assert.equal(unfit, undefined);
     assert.match(advice ?? '', /pgcm has disabled line \d+ of .*postgresql\.conf/);
+  });
+
+  it('a line is also disabled in a folder that PostgreSQL may not write to', async () => {
+    const folder = join(standby.member.folder, 'etc');
+    mkdirSync(folder);
+    writeFileSync(join(folder, 'site.conf'), '');
+    standby.member.configure(`include_dir '${folder}'`);
+    await startStandby();
+    writeFileSync(join(folder, 'site.conf'), 'work_memm = 8MB\n');
+    chmodSync(folder, 0o500);
+    await standby.server
+      .follow({ ...primary.member.upstream, port: 1 }, never)
+      .finally(() => chmodSync(folder, 0o700));
+    assert.match(readFileSync(join(folder, 'site.conf'), 'utf8'), /^# disabled by pgcm.*work_memm = 8MB\n$/);
   });
 
   it('a copy keeps the settings that the member has made with ALTER SYSTEM', async () => {

@@ -1,4 +1,5 @@
-import { chmod, readFile, realpath, stat } from 'node:fs/promises';
+import { access, chmod, constants, readFile, realpath, stat, writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { geteuid } from 'node:process';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -73,7 +74,11 @@ async function disable({ file, line }: BrokenLine): Promise<void> {
   // latin1 keeps every byte as it is, whatever the encoding of the file.
   const lines = (await readFile(path, 'latin1')).split('\n');
   const changed = lines.map((text, i) => (i === line - 1 && !text.startsWith('#') ? MARK + text : text));
-  await replaceDurably(path, Buffer.from(changed.join('\n'), 'latin1'));
+  const content = Buffer.from(changed.join('\n'), 'latin1');
+  // Without the right to replace the file, overwrite it. It only grows, so it is never empty in between.
+  const isReplaceable = await access(dirname(path), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
+  if (!isReplaceable) return writeFile(path, content, { flag: 'r+', flush: true });
+  await replaceDurably(path, content);
   await chmod(path, mode);
 }
 

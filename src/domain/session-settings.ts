@@ -48,3 +48,10 @@ export const TRANSACTION_TIMEOUT_MIN_VERSION = 17;
 export function isTrustedOwner(owner: string): string {
   return `pg_has_role(${owner}, current_user, 'MEMBER')`;
 }
+
+/**
+ * Put this before a regular query of pg_file_settings. That view reads the configuration files anew, and logs a line for
+ * each missing file of include_if_exists. Only a superuser may turn this off. The statement returns no row.
+ */
+export const WITHOUT_LOG = `
+  SELECT WHERE CASE WHEN current_setting('is_superuser')::bool THEN set_config('log_min_messages', 'fatal', true) IS NULL END;`;

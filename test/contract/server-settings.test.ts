@@ -194,6 +194,15 @@ describe('settings that an administrator may leave, change or mistype', () => {
     assert.match(readFileSync(join(folder, 'site.conf'), 'utf8'), /^# disabled by pgcm.*work_memm = 8MB\n$/);
   });
 
+  it("the regular checks add nothing to PostgreSQL's log, even if an optional file is missing", async () => {
+    standby.member.configure("include_if_exists 'missing.conf'");
+    await startStandby();
+    await keep();
+    await standby.server.fitness(never);
+    await standby.server.keepSlots(['pg01'], primary.member.upstream, never);
+    assert.doesNotMatch(readFileSync(standby.member.options.logFile, 'utf8'), /STATEMENT/);
+  });
+
   it('a copy keeps the settings that the member has made with ALTER SYSTEM', async () => {
     await startStandby();
     await standby.member.ask("ALTER SYSTEM SET work_mem = '7MB'");

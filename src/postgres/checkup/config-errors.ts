@@ -1,5 +1,6 @@
 import type { ConfigError, PendingSetting } from '../../domain/checkup.js';
 import { describeError } from '../../domain/errors.js';
+import { WITHOUT_LOG } from '../../domain/session-settings.js';
 import { INSUFFICIENT_PRIVILEGE, sqlState, textOf, type Connection, type Row } from '../client/connection.js';
 
 /** A line of the configuration files that no later line overrides. */
@@ -19,7 +20,7 @@ export interface FileSettings {
  * pg_file_settings has one error text for an invalid value and for a value that only needs a restart. PostgreSQL tells
  * the two apart in debug messages, which this query turns on for its own transaction.
  */
-const FILE_SETTINGS = `
+const FILE_SETTINGS = `${WITHOUT_LOG}
   SET LOCAL client_min_messages = debug3;
   SELECT f.sourcefile, f.sourceline, lower(f.name) AS name, f.setting, f.error, s.context, s.source
   FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`;

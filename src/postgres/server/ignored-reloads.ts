@@ -4,6 +4,7 @@ import { geteuid } from 'node:process';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
+import { WITHOUT_LOG } from '../../domain/session-settings.js';
 import { textOf, type Session } from '../client/connection.js';
 import { replaceDurably } from './files.js';
 
@@ -18,7 +19,7 @@ export interface BrokenLine {
  * After a syntax error, an unknown name or a missing include file, PostgreSQL applies no setting at all. A wrong value
  * affects only its own setting, so this query does not list it.
  */
-const BROKEN_LINES = `
+const BROKEN_LINES = `${WITHOUT_LOG}
   WITH entries AS (SELECT * FROM pg_file_settings)
   SELECT sourcefile, sourceline, error FROM entries
   WHERE error IS NOT NULL AND sourceline > 0 AND NOT EXISTS (SELECT FROM entries WHERE applied)`;
@@ -84,7 +85,9 @@ async function disable({ file, line }: BrokenLine): Promise<void> {
 
 /** The places, as `line N of FILE`, of the lines that pgcm has disabled and nobody has corrected yet. */
 export async function disabledLines(connection: Session): Promise<readonly string[]> {
-  const rows = await connection.query('SELECT DISTINCT sourcefile FROM pg_file_settings ORDER BY 1');
+  const rows = await connection.query(
+    `${WITHOUT_LOG} SELECT DISTINCT sourcefile FROM pg_file_settings ORDER BY 1`,
+  );
   const found = rows.map(async (row) => {
     const file = textOf(row['sourcefile']);
     const lines = (await readFile(file, 'latin1').catch(() => '')).split('\n');

@@ -1,5 +1,6 @@
 import { readFile, statfs } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { WITHOUT_LOG } from '../../domain/session-settings.js';
 import { textOf, withConnection, type Connection, type Row } from '../client/connection.js';
 import type { ServerOptions } from './options.js';
 import { setWhileRunning } from './settings.js';
@@ -39,7 +40,7 @@ export async function limitSlots(options: ServerOptions, signal: AbortSignal): P
   const { local, dataDirectory } = options;
   await withConnection(local, local.timeout, signal, async (connection) => {
     const lines = await connection.query(
-      `SELECT name, setting, sourcefile, sourceline, applied FROM pg_file_settings
+      `${WITHOUT_LOG} SELECT name, setting, sourcefile, sourceline, applied FROM pg_file_settings
        WHERE lower(name) = '${SETTING}' OR name IS NULL`,
     );
     // A row without a name is a syntax error, which may hide the administrator's value.

@@ -4,6 +4,7 @@ import { FORMAT } from '../../src/domain/formats.js';
 import { listedMember, memberReport, moveRequest } from '../../src/etcd/stores/coordination-store.js';
 import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
 import { switchoverReport } from '../../src/etcd/stores/history-store.js';
+import { admission, removal } from '../../src/etcd/stores/host-store.js';
 import { lockHolder } from '../../src/etcd/stores/lock-key.js';
 import { nodeState } from '../../src/etcd/stores/node-registration.js';
 import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
@@ -68,6 +69,18 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'Each member updates its own key whenever one of the fields below changes. The key has a lease of 10 seconds, which the member renews.',
     record: memberReport,
+  },
+  {
+    title: 'A host that has joined',
+    where: '/pgcm/cluster/hosts/admitted/KIND/NAME',
+    about: 'The join service writes this key, so that no other host can take the name.',
+    record: admission,
+  },
+  {
+    title: 'A host that was removed',
+    where: '/pgcm/cluster/hosts/removed/KIND/NAME/IDENTITY',
+    about: '`pgcm remove` writes this key. It stays for ever, so that the host cannot come back.',
+    record: removal,
   },
   {
     title: 'A request to move the primary',

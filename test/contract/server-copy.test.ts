@@ -51,7 +51,8 @@ describe('copying the data of the primary', () => {
   const withBackupProgram = (script: string): Member['options'] => {
     const binDir = join(member.folder, 'programs');
     mkdirSync(binDir);
-    for (const name of ['psql', 'pg_controldata']) symlinkSync(join(BINARIES, name), join(binDir, name));
+    for (const name of ['psql', 'pg_controldata', 'postgres'])
+      symlinkSync(join(BINARIES, name), join(binDir, name));
     writeFileSync(join(binDir, 'pg_basebackup'), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
     return { ...member.options, binDir };
   };

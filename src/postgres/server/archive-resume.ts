@@ -1,4 +1,4 @@
-import { stat } from 'node:fs/promises';
+import { copyFile, open, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ArchiveStanding } from '../../domain/archive.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -104,5 +104,21 @@ export class PauseEnder {
       (await status.unmarked()).filter((name) => names.has(name)),
       'done',
     );
+    for (const name of names) await ifExists(keepForStandbys(status, name));
   }
+}
+
+/**
+ * With an archive, a promotion renames the last segment of the old timeline to NAME.partial. After two promotions in
+ * one segment, a standby that has missed both needs that segment under its own name, or it can never stream again.
+ * This is a copy and not a link, because PostgreSQL recycles both files.
+ */
+async function keepForStandbys(status: ArchiveStatus, name: string): Promise<void> {
+  const [path, temporary] = [join(status.wal, name), join(status.wal, 'pgcm_fork')];
+  if ((await ifExists(stat(path))) !== undefined) return;
+  await copyFile(`${path}.partial`, temporary);
+  const file = await open(temporary, 'r+');
+  await file.sync().finally(() => file.close());
+  await status.mark([name], 'done');
+  await rename(temporary, path);
 }

@@ -1,11 +1,6 @@
-/** The playground's WAL files have 16 MB. */
-const filesPer4GB = 256;
-const fileBytes = 2 ** 24;
-
 const hex = (value: number): string => value.toString(16).toUpperCase().padStart(8, '0');
 const part = (name: string, index: number): number =>
   Number.parseInt(name.slice(8 * index, 8 * index + 8), 16);
-const numberOf = (name: string): number => part(name, 1) * filesPer4GB + part(name, 2);
 
 export function historyFileOf(walFile: string): string {
   return `${walFile.slice(0, 8)}.history`;
@@ -14,8 +9,16 @@ export function historyFileOf(walFile: string): string {
 /**
  * The files that a restore reads from the archive, to get from the WAL file `first` to the WAL file `last`.
  * @param history the contents of the history file of the timeline of `last`
+ * @param fileBytes the size of a WAL file
  */
-export function neededFiles(first: string, last: string, history: string): readonly string[] {
+export function neededFiles(
+  first: string,
+  last: string,
+  history: string,
+  fileBytes = 2 ** 24,
+): readonly string[] {
+  const filesPer4GB = 2 ** 32 / fileBytes;
+  const numberOf = (name: string): number => part(name, 1) * filesPer4GB + part(name, 2);
   const forks = [...history.matchAll(/^(\d+)\s+([0-9A-F]+)\/([0-9A-F]+)/gm)].map(
     ([, timeline, high = '', low = '']) => ({
       timeline: Number(timeline),

@@ -55,7 +55,8 @@ async function waitForArchive(site: Site, primary: string): Promise<readonly str
   if (first === undefined) throw new Error(`the backup_label of the base backup names no WAL file: ${label}`);
   const last = await psql('select pg_walfile_name(pg_switch_wal())');
   const history = await psql(`select pg_read_file('pg_wal/${historyFileOf(last)}', 0, 1000000, true)`);
-  const needed = neededFiles(first, last, history);
+  const fileBytes = Number(await psql('select bytes_per_wal_segment from pg_control_init()'));
+  const needed = neededFiles(first, last, history, fileBytes);
   const end = machineClock() + catchUpMs;
   for (;;) {
     const stored = new Set((await cluster.output(backupHost, 'ls', `${archiveFolder}/wal`)).split('\n'));

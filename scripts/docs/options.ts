@@ -1,4 +1,4 @@
-import { commandTexts } from '../../src/cli/commands.js';
+import { aliasTexts, commandTexts } from '../../src/cli/commands.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
 import {
   commandNames,
@@ -19,7 +19,8 @@ export function withOptionTables(document: string): string {
   const sections = commandNames.map((command) => {
     const own = optionNames.filter((name) => !isCommon(name) && declaration(name).commands.includes(command));
     const options = own.length === 0 ? 'This command has no options of its own.\n' : optionsTable(own);
-    return `## pgcm ${command}\n\n${sentence(commandTexts[command].summary)}\n\n${options}`;
+    const about = [sentence(commandTexts[command].summary), ...aliasTexts(command)].join(' ');
+    return `## pgcm ${command}\n\n${about}\n\n${options}`;
   });
   const common = `## All commands\n\nThese options apply to all commands, except that \`pgcm token\` does not have the \`etcd-*\` options. \`pgcm init\` and \`pgcm join\` need the etcd options only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
   return replaceGenerated(document, 'options', [common, ...sections].join('\n'));

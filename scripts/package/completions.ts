@@ -1,4 +1,4 @@
-import { argumentOptions, commandTexts, topics, type Topic } from '../../src/cli/commands.js';
+import { argumentOptions, commandList, namesOf, topics, type Topic } from '../../src/cli/commands.js';
 import { declaration, flagNames, type OptionName } from '../../src/config/options.js';
 
 /** The kind of value that an option or a command expects. */
@@ -41,7 +41,7 @@ export function bashCompletion(): string {
   });
   return `# Completes the command line of pgcm in bash.
 _pgcm() {
-    local word=\${COMP_WORDS[COMP_CWORD]} words='${topics.join(' ')} --help --version' index
+    local word=\${COMP_WORDS[COMP_CWORD]} words='${topics.flatMap(namesOf).join(' ')} --help --version' index
     case \${COMP_WORDS[COMP_CWORD-1]} in
 ${choices.join('\n')}
     ${withValue('file')})
@@ -53,7 +53,7 @@ ${choices.join('\n')}
     esac
     for ((index = 1; index < COMP_CWORD; index++)); do
         case \${COMP_WORDS[index]} in
-${topics.map((topic) => `        ${topic}) words='${wordsOf(topic)}' ;;`).join('\n')}
+${topics.map((topic) => `        ${namesOf(topic).join('|')}) words='${wordsOf(topic)}' ;;`).join('\n')}
         esac
     done
     COMPREPLY=($(compgen -W "$words" -- "$word"))
@@ -63,14 +63,14 @@ complete -F _pgcm pgcm
 }
 
 export function zshCompletion(): string {
-  const commands = topics.map((topic) => `    ${quoted(`${topic}:${commandTexts[topic].summary}`)}`);
+  const commands = commandList.map(({ name, summary }) => `    ${quoted(`${name}:${summary}`)}`);
   const cases = topics.map((topic) => {
     const argument = argumentOptions[topic];
     const options = flagsOf(topic).map(
       (name) => `      ${quoted(`--${name}[${escaped(summaryOf(name))}]${zshValue(name)}`)}`,
     );
     const more = argument === undefined ? [] : [`      ${quoted(`1${zshValue(argument)}`)}`];
-    return `  ${topic}) _arguments \\\n${[...more, ...options, "      '--help[show the help of this command]'"].join(' \\\n')} ;;`;
+    return `  ${namesOf(topic).join('|')}) _arguments \\\n${[...more, ...options, "      '--help[show the help of this command]'"].join(' \\\n')} ;;`;
   });
   return `#compdef pgcm
 # Completes the command line of pgcm in zsh.
@@ -98,13 +98,15 @@ function zshValue(name: OptionName): string {
 }
 
 export function fishCompletion(): string {
-  const commands = topics.map(
-    (topic) =>
-      `complete -c pgcm -n __fish_use_subcommand -a ${topic} -d ${quoted(commandTexts[topic].summary)}`,
+  const commands = commandList.map(
+    ({ name, summary }) => `complete -c pgcm -n __fish_use_subcommand -a ${name} -d ${quoted(summary)}`,
   );
   const options = flagNames.map((name) => {
     const value = valueOf(name);
-    const users = topics.filter((topic) => flagsOf(topic).includes(name)).join(' ');
+    const users = topics
+      .filter((topic) => flagsOf(topic).includes(name))
+      .flatMap(namesOf)
+      .join(' ');
     const argument = { none: '', file: ' -rF', other: ' -x', words: '' }[value.kind];
     const choices = value.kind === 'words' ? ` -xa ${quoted(value.words)}` : argument;
     return `complete -c pgcm -n '__fish_seen_subcommand_from ${users}' -l ${name}${choices} -d ${quoted(summaryOf(name))}`;
@@ -113,7 +115,9 @@ export function fishCompletion(): string {
     const argument = argumentOptions[topic];
     const value = argument === undefined ? undefined : valueOf(argument);
     return value?.kind === 'words'
-      ? [`complete -c pgcm -n '__fish_seen_subcommand_from ${topic}' -a ${quoted(value.words)}`]
+      ? [
+          `complete -c pgcm -n '__fish_seen_subcommand_from ${namesOf(topic).join(' ')}' -a ${quoted(value.words)}`,
+        ]
       : [];
   });
   return `# Completes the command line of pgcm in fish.

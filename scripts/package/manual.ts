@@ -1,4 +1,4 @@
-import { argumentOptions, commandTexts, topics, type Topic } from '../../src/cli/commands.js';
+import { aliasTexts, argumentOptions, commandTexts, topics, type Topic } from '../../src/cli/commands.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
 import { declaration, optionNames, type OptionName } from '../../src/config/options.js';
 
@@ -40,7 +40,7 @@ function commandSection(topic: Topic): readonly string[] {
   return [
     `.SS pgcm ${roff(topic + label)}`,
     roff(`${summary}.`.replace(/^./, (letter) => letter.toUpperCase())),
-    ...about.flatMap((paragraph) => ['.PP', roff(paragraph)]),
+    ...[...aliasTexts(topic), ...about].flatMap((paragraph) => ['.PP', roff(paragraph)]),
     '.PP',
     'Exit status:',
     ...statuses.flatMap(([status, meaning]) => ['.IP "' + status + '" 15', roff(meaning)]),

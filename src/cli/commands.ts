@@ -6,6 +6,8 @@ export type Topic = CommandName | 'show-config' | 'version';
 export interface CommandText {
   /** One line, for the list of commands. */
   readonly summary: string;
+  /** Other names for the command. */
+  readonly aliases?: readonly string[];
   /** The description of the command, one string per paragraph. */
   readonly about: readonly string[];
   readonly statuses: readonly (readonly [status: string, meaning: string])[];
@@ -107,12 +109,14 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
   failover: {
     summary: 'move the primary to the synchronous standby without a failed query',
+    aliases: ['switchover'],
     about: [
       'Checks all nodes and proxies, takes the failover lock, runs two checkpoints on the primary, and pauses the clients ' +
         'in every PgBouncer. Then it moves the primary, waits until the new primary accepts writes, and lets the clients ' +
         'continue on the new primary. Finally the old primary becomes a standby. Clients only notice one slow query.',
       'If a step fails before the primary has moved, pgcm first lets the clients continue on the old primary, and then ' +
-        'undoes everything else. You can run the command on any machine that reaches etcd and the nodes.',
+        'undoes everything else. You can run the command on any machine that reaches etcd and the nodes, and ' +
+        'has the rights to do so. In a cluster that `pgcm init` has created, run it as root on a database host.',
       'Before the move begins, Ctrl-C (or SIGTERM, or closing the terminal) cancels the command and undoes everything. Once ' +
         'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
         'second Ctrl-C kills the command immediately. Paused clients then wait until the pause expires (option pause-expiry), or until you run ' +
@@ -270,6 +274,27 @@ export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
 
 export const topics = Object.keys(commandTexts) as readonly Topic[];
 
-export function isTopic(word: string): word is Topic {
-  return Object.hasOwn(commandTexts, word);
+/** The name of a command, followed by its aliases. */
+export function namesOf(topic: Topic): readonly string[] {
+  return [topic, ...(commandTexts[topic].aliases ?? [])];
+}
+
+/** Every word that starts a command, with one line about it. */
+export const commandList: readonly { readonly name: string; readonly summary: string }[] = topics.flatMap(
+  (topic) =>
+    namesOf(topic).map((name) => ({
+      name,
+      summary: name === topic ? commandTexts[topic].summary : `another name for ${topic}`,
+    })),
+);
+
+export function topicNamed(word: string): Topic | undefined {
+  return topics.find((topic) => namesOf(topic).includes(word));
+}
+
+/** One sentence for each alias of the command. */
+export function aliasTexts(topic: Topic): readonly string[] {
+  return (commandTexts[topic].aliases ?? []).map(
+    (alias) => `\`pgcm ${alias}\` is another name for \`pgcm ${topic}\`.`,
+  );
 }

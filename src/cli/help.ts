@@ -1,6 +1,6 @@
 import { defaultText, wrap } from '../config/describe.js';
 import { declaration, optionNames, type OptionName } from '../config/options.js';
-import { argumentOptions, commandTexts, topics, type Topic } from './commands.js';
+import { aliasTexts, argumentOptions, commandList, commandTexts, type Topic } from './commands.js';
 
 const WIDTH = 80;
 
@@ -10,14 +10,14 @@ export function help(topic: Topic | undefined): string {
 }
 
 function overview(): string {
-  const column = Math.max(...topics.map((topic) => topic.length)) + 2;
+  const column = Math.max(...commandList.map(({ name }) => name.length)) + 2;
   return page([
     ['Usage: pgcm COMMAND [OPTION...]'],
     wrap(
       'Moves the primary of a PostgreSQL cluster without a failed query, and sends clients to the current primary.',
       WIDTH,
     ),
-    ['Commands:', ...topics.map((topic) => `  ${topic.padEnd(column)}${commandTexts[topic].summary}`)],
+    ['Commands:', ...commandList.map(({ name, summary }) => `  ${name.padEnd(column)}${summary}`)],
     wrap(
       '`pgcm COMMAND --help` explains a command, its options and its exit statuses. You can set an option as a flag ' +
         '(--etcd-timeout), as an environment variable (PGCM_ETCD_TIMEOUT), or in a TOML file (--config-file). ' +
@@ -33,7 +33,7 @@ function commandHelp(topic: Topic): string {
   return page([
     [`Usage: pgcm ${topic}${argumentOf(topic)} [OPTION...]`],
     wrap(`${topic}: ${summary}.`, WIDTH),
-    ...about.map((paragraph) => wrap(paragraph, WIDTH)),
+    ...[...aliasTexts(topic), ...about].map((paragraph) => wrap(paragraph, WIDTH)),
     ...(own.length === 0 ? [] : [optionsIntroduction(), ...own.map(optionHelp)]),
     ['Exit status:', ...statuses.flatMap(([status, meaning]) => indent(`${status}: ${meaning}`, 2))],
   ]);

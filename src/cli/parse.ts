@@ -3,7 +3,7 @@ import { declaration, flagNames, isOptionName, type OptionName } from '../config
 import type { Flags } from '../config/sources.js';
 import { didYouMean, suggest } from '../config/suggest.js';
 import { quote } from '../domain/address.js';
-import { argumentOptions, isTopic, topics, type Topic } from './commands.js';
+import { argumentOptions, commandList, topicNamed, type Topic } from './commands.js';
 
 /** A parsed command line. The values of the options are not checked yet. */
 export type Invocation =
@@ -30,6 +30,8 @@ interface Words {
   readonly problems: readonly string[];
 }
 
+const commandWords: readonly string[] = commandList.map(({ name }) => name);
+
 /** Parses the arguments of `pgcm`. Options may come before and after the command. */
 export function parseCommandLine(args: readonly string[]): Invocation {
   const { positionals, secrets, flags, switches, problems } = readWords(args);
@@ -40,7 +42,8 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   if (switches.has('version')) return { kind: 'version' };
   if (first === undefined) {
     // If there are no arguments at all, report no problem: the caller prints the help.
-    const missing = args.length > 0 ? [`the command is missing; the commands are ${topics.join(', ')}`] : [];
+    const missing =
+      args.length > 0 ? [`the command is missing; the commands are ${commandWords.join(', ')}`] : [];
     return { kind: 'command', topic: undefined, flags, problems: [...missing, ...problems] };
   }
   const { topic, extra: words, problem } = commandOf(first, rest, secrets);
@@ -74,7 +77,8 @@ interface Found {
 }
 
 function commandOf(first: string, rest: readonly string[], secrets: Words['secrets']): Found {
-  if (isTopic(first)) return { topic: first, extra: rest };
+  const topic = topicNamed(first);
+  if (topic !== undefined) return { topic, extra: rest };
   if (first === 'config') {
     if (rest[0] === 'show') return { topic: 'show-config', extra: rest.slice(1) };
     return {
@@ -83,11 +87,11 @@ function commandOf(first: string, rest: readonly string[], secrets: Words['secre
       problem: 'config: the only command that begins with this word is `pgcm config show`',
     };
   }
-  const list = `; the commands are ${topics.join(', ')}`;
+  const list = `; the commands are ${commandWords.join(', ')}`;
   if (secrets.has(first)) {
     return { topic: undefined, extra: [], problem: `unknown command ${NOT_SHOWN}${list}` };
   }
-  const hint = didYouMean(suggest(first, topics)) || list;
+  const hint = didYouMean(suggest(first, commandWords)) || list;
   return { topic: undefined, extra: [], problem: `${quote(first)}: no such command${hint}` };
 }
 
@@ -113,7 +117,7 @@ function readWords(args: readonly string[]): Words {
   let valueOfUnknown: number | undefined;
   for (const token of tokensOf(args)) {
     if (token.kind === 'positional') {
-      if (token.index === valueOfUnknown && !isTopic(token.value)) continue;
+      if (token.index === valueOfUnknown && !commandWords.includes(token.value)) continue;
       positionals.push(token.value);
       if (afterPassword) secrets.add(token.value);
     } else if (token.kind === 'option') {

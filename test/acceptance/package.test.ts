@@ -52,6 +52,8 @@ it('bash completes commands and options, and there is a manual page', async () =
     );
   assert.deepEqual(await complete('fail'), ['failover']);
   assert.deepEqual(await complete('failover', '--dry'), ['--dry-run']);
+  assert.deepEqual(await complete('switch'), ['switchover']);
+  assert.deepEqual(await complete('switchover', '--dry'), ['--dry-run']);
   assert.deepEqual(await complete('show-uri', '--role', "''"), ['primary', 'replica']);
   await hosts.check(host, 'zcat /usr/share/man/man8/pgcm.8.gz | grep -q "^.TH PGCM 8"');
 });

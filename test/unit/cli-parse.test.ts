@@ -29,6 +29,13 @@ describe('the command line', () => {
     assert.deepEqual(parsed('--config-file X --etcd-timeout 5s failover'), expected);
   });
 
+  it('reads switchover as failover', () => {
+    assert.deepEqual(parsed('--force switchover --to pg02'), parsed('--force failover --to pg02'));
+    assert.deepEqual(parseCommandLine(['switchover', '--help']), { kind: 'help', topic: 'failover' });
+    assert.match(problems('swichover').join(), /did you mean switchover/);
+    assert.deepEqual(problems('--xyzzy', 'switchover'), ['--xyzzy: no such option']);
+  });
+
   it('keeps every value of an option that is given several times', () => {
     assert.deepEqual(parsed('proxy --pgbouncer-port 1 --pgbouncer-port=2').flags, {
       'pgbouncer-port': ['1', '2'],

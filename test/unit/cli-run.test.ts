@@ -61,6 +61,7 @@ describe('help', () => {
     const { status, stdout, stderr } = await pgcm(['--help']);
     assert.deepEqual([status, stderr], [0, '']);
     for (const topic of topics) assert.match(stdout, new RegExp(`^  ${topic} +\\S`, 'm'));
+    assert.match(stdout, /^ {2}switchover +another name for failover$/m);
     assert.equal((await pgcm(['help'])).stdout, stdout);
   });
 

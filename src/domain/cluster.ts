@@ -1,6 +1,7 @@
 import type { Address } from './address.js';
 import type { SeenRecord } from './entitlement.js';
 import { PgcmError } from './errors.js';
+import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from './inspection.js';
 import type { Probe } from './node-api.js';
 import type { Milliseconds } from './time.js';
@@ -179,6 +180,9 @@ export interface BuiltInManager {
 
   /** Returns the newest version of the entitlement record that any reachable member has seen. */
   readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
+
+  /** Undefined if an external cluster manager decides whether a host is lost. */
+  readonly standbyHosts?: StandbyHostCheck | undefined;
 
   /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
   readonly couldTakeOver: (member: string) => boolean;

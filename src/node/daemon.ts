@@ -135,6 +135,7 @@ function publishingParts(
     ...{ role: monitor, localName, log },
     addressOf: (member) => cluster.known(member),
     couldTakeOver: manager.builtIn?.couldTakeOver,
+    standbyHosts: manager.builtIn?.standbyHosts,
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(
       'managing the standbys',

@@ -17,6 +17,7 @@ import { formatDuration } from '../../util/durations.js';
 import { sleep } from '../../util/deadline.js';
 import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
+import { probeHost } from '../../util/probe-host.js';
 import { retryForever } from '../../util/retry.js';
 import { runServices, type Service } from '../../util/service-group.js';
 import { archiveStanding } from './archive-standing.js';
@@ -37,6 +38,7 @@ import { SecondOpinion } from './second-opinion.js';
 import type { PromotionOptions } from './promotion.js';
 import { SettingsKeeper } from './settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './shared.js';
+import { SilentHosts } from './silent-hosts.js';
 import { viewOf } from './topology.js';
 import { withUnusableRecords } from './unusable-record.js';
 
@@ -214,10 +216,12 @@ export class Native implements ClusterManager {
               director.run({ loop: running, observer, logins, shared, server, promotion }, signal),
           },
     ];
+    const standbyHosts = new SilentHosts(options.silence, (name) => shared.member(name), probeHost);
     this.builtIn = {
       service: { name: 'the native cluster manager', run: (signal) => this.#run(services, signal) },
       onPromotion: (listener) => (this.#onPromotion = listener),
-      newestRecord: (signal) => peers.newestSeen(signal),
+      newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
+      standbyHosts: director === undefined ? standbyHosts : undefined,
       couldTakeOver: (name) =>
         shared.report(name)?.state === 'standby' && shared.report(name)?.unfit === undefined,
     };

@@ -87,8 +87,8 @@ export class Peers implements Service {
   }
 
   /** Returns the newest of the records from `allSeen()`. */
-  async newestSeen(signal: AbortSignal): Promise<SeenRecord | undefined> {
-    const all = await this.allSeen(signal);
+  async newestSeen(signal: AbortSignal, except?: string): Promise<SeenRecord | undefined> {
+    const all = await this.allSeen(signal, except);
     return all.reduce<SeenRecord | undefined>(
       (best, one) => (best === undefined || one.counter > best.counter ? one : best),
       undefined,

@@ -9,6 +9,7 @@ import {
 } from '../../domain/entitlement.js';
 import { namesFor, planFor, standbysOf, type Plan } from '../../domain/entitlement-plan.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
+import type { StandbyHostCheck } from '../../domain/host-probe.js';
 import type {
   ReplicationControl,
   ReplicationSnapshot,
@@ -20,8 +21,16 @@ import type { Revision } from '../../domain/route.js';
 import { barrierAround, listOf } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
-import { releaseWaitingCommits, isBarrierInUse, prove, settle, untilBarrierInUse } from './proof.js';
+import {
+  releaseWaitingCommits,
+  isBarrierInUse,
+  prove,
+  settle,
+  untilBarrierInUse,
+  untilEnded,
+} from './proof.js';
 import type { ReplicationLog } from './replication-log.js';
+import { StandbyHosts } from './standby-hosts.js';
 import type { Standbys } from './standbys.js';
 import { UnfitStandbys } from './unfit-standbys.js';
 import { WalsenderSilence } from './walsender-silence.js';
@@ -33,6 +42,9 @@ export interface EntitlementUpdaterOptions {
   readonly replication: ReplicationControl;
   readonly addressOf: (member: string) => Address | undefined;
   readonly couldTakeOver?: ((member: string) => boolean) | undefined;
+  readonly standbyHosts?: StandbyHostCheck | undefined;
+  /** Asks for the next `turn()` at once. */
+  readonly onHostLost: () => void;
   readonly standbys: Standbys;
   /**
    * The revision of the record that synchronous_standby_names last matched, or undefined after a write in doubt. It
@@ -78,11 +90,13 @@ export class EntitlementUpdater {
   readonly #session: ReplicationSession;
   readonly #options: EntitlementUpdaterOptions;
   readonly #silence = new WalsenderSilence();
+  readonly #hosts: StandbyHosts | undefined;
   readonly #unfit = new UnfitStandbys();
 
   constructor(session: ReplicationSession, options: EntitlementUpdaterOptions) {
     this.#session = session;
     this.#options = options;
+    this.#hosts = options.standbyHosts && new StandbyHosts(options.standbyHosts, options.onHostLost);
   }
 
   /**
@@ -201,10 +215,14 @@ export class EntitlementUpdater {
   /** Terminates the walsenders whose standbys do not answer, so that commits stop waiting for them. */
   async #endSilent(look: ReplicationSnapshot, signal: AbortSignal): Promise<boolean> {
     let ended = false;
-    for (const [walsender, silence] of this.#silence.update(look, monotonic())) {
+    const now = monotonic();
+    const lost = this.#hosts?.update(look, now, signal);
+    const silent = new Map([...this.#silence.update(look, now), ...(lost ?? [])]);
+    for (const [walsender, silence] of silent) {
       if (this.#options.addressOf(walsender.name) === undefined) continue;
       if (!(await this.#session.end(walsender, signal))) continue;
-      this.#options.log.ended(walsender, silence);
+      this.#options.log.ended(walsender, silence, lost?.has(walsender) === true ? 'host' : 'standby');
+      await untilEnded(this.#session, walsender, signal);
       ended = true;
     }
     return ended;

@@ -76,6 +76,20 @@ export async function releaseWaitingCommits(
   await session.writeRecord(signal);
 }
 
+/** How long to wait for a terminated walsender to exit. Normally it needs a few milliseconds. */
+const EXIT_LIMIT: Milliseconds = 100;
+
+/** Waits a moment for a terminated walsender to exit, so that the next check already finds its standby gone. */
+export async function untilEnded(
+  session: ReplicationSession,
+  { pid }: Walsender,
+  signal: AbortSignal,
+): Promise<void> {
+  const end = monotonic() + EXIT_LIMIT;
+  const isThere = ({ walsenders }: ReplicationSnapshot): boolean => walsenders.some((one) => one.pid === pid);
+  while (isThere(await session.look(signal)) && monotonic() < end) await pause(POLL_INTERVAL, signal);
+}
+
 /**
  * Proves that all `standbys` have every acknowledged commit. The caller must first set the barrier, and include the
  * names of these standbys in it: `FIRST 1000 (..., names)`.

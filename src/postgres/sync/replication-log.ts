@@ -51,10 +51,11 @@ export class ReplicationLog {
     this.#log.warn(events.standbyRefused, { standby: name, why }, text);
   }
 
-  ended({ name, pid }: Walsender, silence: Milliseconds): void {
+  /** @param silent - `host` if the host of the standby answered no probe either */
+  ended({ name, pid }: Walsender, silence: Milliseconds, silent: 'host' | 'standby'): void {
     this.#log.warn(
       events.walsenderEnded,
-      { standby: name, pid, silent_ms: Math.round(silence) },
+      { standby: name, pid, silent, silent_ms: Math.round(silence) },
       'this standby does not answer: pgcm has terminated its walsender, so that commits can stop waiting for this standby',
     );
   }

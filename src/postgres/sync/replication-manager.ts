@@ -6,13 +6,15 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/entitlement.js';
+import type { StandbyHostCheck } from '../../domain/host-probe.js';
 import type { Log } from '../../domain/log.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
-import { Latest } from '../../util/latest.js';
+import { anyChanged, Latest } from '../../util/latest.js';
 import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
+import { WakeUp } from '../../util/wake-up.js';
 import { EntitlementUpdater, type EntitlementUpdaterOptions } from './entitlement-updater.js';
 import { ReplicationLog } from './replication-log.js';
 import { Standbys } from './standbys.js';
@@ -34,6 +36,8 @@ export interface ReplicationManagerOptions {
   readonly addressOf: (member: string) => Address | undefined;
   /** Whether a standby could take over now. Without this function, every standby counts as able to. */
   readonly couldTakeOver?: ((member: string) => boolean) | undefined;
+  /** Without this, a standby whose host has died is noticed only by its missing replies. */
+  readonly standbyHosts?: StandbyHostCheck | undefined;
   /** The value of the option `sync-standbys`. */
   readonly wanted: number;
   /** Whether the option `sync-mode` is `strict`. */
@@ -68,6 +72,7 @@ export class ReplicationManager implements Service {
   readonly #options: ReplicationManagerOptions;
   readonly #log: ReplicationLog;
   readonly #known = new Latest<EntitlementReading | undefined>(undefined);
+  readonly #hostLost = new WakeUp();
   #standbys: Standbys | undefined;
   readonly #matched: EntitlementUpdaterOptions['matched'] = { revision: undefined };
   #self = '';
@@ -210,7 +215,7 @@ export class ReplicationManager implements Service {
         this.#options.onTurn?.();
         const hasMore = !this.#mustWait(own) && (await updater.turn(own, signal));
         onSuccess();
-        if (!hasMore) await this.#known.changed(INTERVAL, signal);
+        if (!hasMore) await anyChanged([this.#known, this.#hostLost], signal, INTERVAL);
       }
       this.#log.leaves(
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',
@@ -252,6 +257,7 @@ export class ReplicationManager implements Service {
       standbys: this.#standbys,
       matched: this.#matched,
       log: this.#log,
+      onHostLost: () => this.#hostLost.now(),
       onWritten: (own) => this.#onRecord(own),
     });
   }

@@ -20,6 +20,7 @@ import type {
 import type { PauseRequest, PublishedTopology, SeenProxy } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline } from '../util/deadline.js';
+import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
 
 export type Answer<T> =
@@ -66,6 +67,8 @@ const inEtcd = {
 /** A snapshot of what etcd and the nodes report. The checks in findings/ use only this snapshot. */
 export interface Facts {
   readonly nodes: readonly NodeFacts[];
+  /** These members are not among `nodes`. Only a switchover looks for them. */
+  readonly absent?: readonly Absence[];
   readonly route: Answer<RouteReading>;
   readonly topology: Answer<PublishedTopology | undefined>;
   readonly proxies: Answer<ProxyListing>;
@@ -96,6 +99,7 @@ export interface Sources {
   readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
   readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<number> };
+  readonly lookout?: Lookout | undefined;
 }
 
 export interface Timeouts {
@@ -115,9 +119,10 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     store: S | undefined,
     work: (store: S, on: AbortSignal) => Promise<T>,
   ): Promise<Answer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
-  const [alarms, ...answers] = await Promise.all([
+  const coordinating = read(sources.coordination, (store, on) => store.read(on));
+  const [alarms, { nodes, absent }, ...answers] = await Promise.all([
     read(sources.alarms, (store, on) => store.list(on)),
-    askNodes(sources.apis, timeouts, signal),
+    attendance(sources, coordinating, timeouts, signal),
     read(sources.routes, (store, on) => store.read(on)),
     read(sources.topology, (store, on) => store.read(on)),
     read(sources.proxies, (store, on) => store.list(on)),
@@ -126,13 +131,13 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     read(sources.lockView, (store, on) => store.owner(on)),
     read(sources.requests, (store, on) => store.read(on)),
     read(sources.entitlements, (store, on) => store.read(on)),
-    read(sources.coordination, (store, on) => store.read(on)),
+    coordinating,
     read(sources.etcdMembers, (members, on) => members.voters(on)),
   ]);
-  const [nodes, route, topology, proxies, seen, history, lock, request, entitlement, coordination, voters] =
-    answers;
+  const [route, topology, proxies, seen, history, lock, request, entitlement, coordination, voters] = answers;
   return {
     nodes,
+    ...(absent.length > 0 && { absent }),
     route,
     topology,
     proxies,
@@ -147,17 +152,35 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
   };
 }
 
+/** Asks each `pgcm supervise` for the state of its node. */
+async function attendance(
+  { apis, lookout }: Sources,
+  coordination: Promise<Answer<Coordination>>,
+  timeouts: Timeouts,
+  signal: AbortSignal,
+): Promise<Attendance> {
+  const askOne = (api: NodeApi, on: AbortSignal): Promise<NodeFacts> => askNode(api, timeouts, on);
+  const members = coordination.then(
+    (answer) => valueOf(answer)?.members ?? [],
+    () => [],
+  );
+  const { nodes, absent } =
+    lookout === undefined
+      ? { nodes: await Promise.all(apis.map((api) => askOne(api, signal))), absent: [] }
+      : await askPresentNodes(apis, askOne, members, lookout, signal);
+  return { nodes: await perMember(nodes, timeouts, signal), absent };
+}
+
 /**
- * Asks each `pgcm supervise` for the state of its node. An instance that runs outside the database hosts acts for
+ * A `pgcm supervise` that runs outside the database hosts acts for
  * several members. In the result, such an instance is replaced by one entry per member. An instance that cannot reach
  * the cluster manager is not replaced: the result has one entry for the instance itself.
  */
-async function askNodes(
-  apis: readonly NodeApi[],
+async function perMember(
+  asked: readonly NodeFacts[],
   timeouts: Timeouts,
   signal: AbortSignal,
 ): Promise<readonly NodeFacts[]> {
-  const asked = await Promise.all(apis.map((api) => askNode(api, timeouts, signal)));
   const seesPrimary = ({ inspection }: NodeFacts): boolean =>
     valueOf(inspection)?.manager?.topology.primary.kind === 'one';
   const able = asked.filter(({ inspection }) => {
@@ -257,8 +280,10 @@ export function labelOf({ name, api }: NodeFacts): string {
 }
 
 /** Returns a message that explains why no `pgcm supervise` endpoint was found for a member. */
-export function whyNoApi({ nodes }: Facts): string {
-  const silent = nodes.filter(({ name }) => name === '').map(({ api }) => api.endpoint);
+export function whyNoApi({ nodes, absent = [] }: Facts): string {
+  const silent = [...nodes.filter(({ name }) => name === '').map(({ api }) => api), ...absent].map(
+    ({ endpoint }) => endpoint,
+  );
   return silent.length === 0
     ? 'failover-api-endpoints has no endpoint for this member'
     : `no working endpoint belongs to this member, and these endpoints do not answer: ${silent.join(', ')}`;

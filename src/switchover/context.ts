@@ -1,6 +1,7 @@
 import type { Address } from '../domain/address.js';
 import type { Located } from '../domain/cluster.js';
 import { PgcmError } from '../domain/errors.js';
+import type { HostProbe } from '../domain/host-probe.js';
 import type { Log } from '../domain/log.js';
 import type { NodeApi } from '../domain/node-api.js';
 import type { Route } from '../domain/route.js';
@@ -50,6 +51,10 @@ export interface SwitchoverPorts extends Pick<Sources, 'coordination' | 'alarms'
   readonly proxies: ProxyRegistry;
   readonly topology: Pick<TopologyStore, 'read'>;
   readonly history: HistoryStore;
+  /** Without this, a member that does not answer always refuses the switchover. */
+  readonly probeHost?: HostProbe;
+  /** Findings about the host on which this command runs. */
+  readonly ofCaller?: readonly Finding[];
   readonly log: Log;
 }
 
@@ -86,7 +91,7 @@ export interface Plan {
   readonly targetAddress: Address | undefined;
   /**
    * The proxies and nodes that the checks found to be faulty. They may be unable to pause their clients. With --force,
-   * the switchover does not wait for them to pause.
+   * the switchover does not wait for them to pause. It never waits for the proxy of a host that is down.
    */
   readonly exempt: ReadonlySet<string>;
 }

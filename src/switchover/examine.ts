@@ -3,6 +3,7 @@ import { PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
+import { isOnLostHost } from '../checks/findings/absent.js';
 import { blockingFindings, switchoverFindings } from '../checks/findings/all.js';
 import { describeFinding } from '../checks/findings/finding.js';
 import { unloggedFindings } from '../checks/findings/losses.js';
@@ -29,12 +30,15 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
  */
 export async function examine(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
+  const { probeHost: probe, ofCaller = [] } = context;
+  if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
+  const lookout = probe && { probe, known: context.facts?.absent ?? [] };
   context.facts = await observe(
-    { apis, routes, topology, proxies, history, lockView, coordination, alarms },
+    { apis, routes, topology, proxies, history, lockView, coordination, alarms, lookout },
     { etcd: options.etcdTimeout, inspection: inspectionTimeout(options), health: options.healthCheckTimeout },
     signal,
   );
-  context.findings = switchoverFindings(context.facts, options, context.holder.id);
+  context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
   context.plan = planFrom(context);
   const primary = context.plan && primaryNode(context.facts);
   // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
@@ -64,12 +68,14 @@ function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undef
     return undefined;
   }
   const address = addressOf(facts, target);
+  const faulty = findings.filter(({ kind }) => exempting.has(kind)).map(({ subject }) => subject);
+  const lost = (valueOf(facts.proxies)?.proxies ?? []).filter((proxy) => isOnLostHost(proxy, facts));
   return {
     primary: primary.name,
     timeline: postgres.timeline,
     target,
     targetAddress: address === undefined ? undefined : parseAddress(address),
-    exempt: new Set(findings.filter(({ kind }) => exempting.has(kind)).map(({ subject }) => subject)),
+    exempt: new Set([...faulty, ...lost.map(({ id }) => id)]),
   };
 }
 
@@ -82,12 +88,21 @@ const settling: Readonly<Record<string, Milliseconds>> = {
   'pending-action': 10_000,
   'leftover-move': 20_000,
   unreachable: 3_000,
+  'host-just-lost': 12_000,
   'clients-held': 3_000,
   'no-sync-standby': 5_000,
   lag: 5_000,
   'replay-lag': 5_000,
   unfit: 5_000,
 };
+
+/** The primary ends the walsender of a dead host by itself, within this time. */
+const LOST_WALSENDER: Milliseconds = 5_000;
+
+function patienceFor({ kind, subject }: Finding, { facts }: SwitchoverContext): Milliseconds {
+  const isLost = facts?.absent?.some(({ member, down }) => member === subject && down === 'host') === true;
+  return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (settling[kind] ?? 0);
+}
 
 const INTERVAL: Milliseconds = 300;
 
@@ -111,7 +126,7 @@ export async function examineUntilSettled(
     const refusals = await examine(context, signal);
     if (refusals.length === 0) return refusals;
     const waited = monotonic() - startedAt;
-    if (refusals.some(({ kind }) => waited >= (settling[kind] ?? 0))) {
+    if (refusals.some((finding) => waited >= patienceFor(finding, context))) {
       return logged === '' ? refusals : addWaited(context, refusals, waited);
     }
     const reasons = refusals.map(describeFinding).join('; ');

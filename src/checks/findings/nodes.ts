@@ -8,30 +8,33 @@ import {
   type Facts,
   type NodeFacts,
 } from '../observe.js';
+import { absenceFindings } from './absent.js';
 import { forbids, notice, overridable } from './finding.js';
 
 /** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
   const native = isNative(facts);
-  return facts.nodes.flatMap((node) => {
+  const ofNodes = facts.nodes.flatMap((node) => {
     if (isDispensableStandby(node, facts)) return standbyDown(node, facts);
     const found = [...health(node, native), ...inspection(node), ...manager(node, native)];
     return node.isSpare === true
       ? found.map((finding) => ({ ...finding, weight: 'notice' as const }))
       : found;
   });
+  return [...ofNodes, ...absenceFindings(facts)];
 }
 
 /**
  * Whether a switchover can go ahead although this node is unhealthy. All of these conditions must be true:
  * - The node is a standby.
- * - The node has no `pgcm supervise` of its own, and is monitored from another host.
+ * - The cluster is native, or the node has no `pgcm supervise` of its own and is monitored from another host.
  * - PostgreSQL is the only unhealthy component of the node.
  *
- * A switchover does not need such a node: pgcm pauses no clients there, and never promotes an unhealthy standby.
+ * A switchover does not need such a node: pgcm can still pause its clients, and never promotes an unhealthy standby.
  */
 function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Facts): boolean {
-  if (api.isShared !== true || primariesOf(facts).includes(name)) return false;
+  const isNativeStandby = isNative(facts) && primaryNode(facts) !== undefined;
+  if ((api.isShared !== true && !isNativeStandby) || primariesOf(facts).includes(name)) return false;
   const [ill, another] = valueOf(found)?.parts.filter(({ healthy }) => !healthy) ?? [];
   return ill?.part === 'postgres' && another === undefined;
 }
@@ -41,7 +44,8 @@ function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly
   const senders = (primary && valueOf(primary.inspection))?.postgres?.senders ?? [];
   const why = valueOf(found)?.parts.find(({ healthy }) => !healthy)?.message ?? '';
   if (!senders.some((sender) => sender.name === name)) {
-    return [notice('standby-down', name, `this standby does not work: ${why}`, 'repair this standby')];
+    const wayOut = isNative(facts) ? wayOutOfPostgres(why, true) : 'repair this standby';
+    return [notice('standby-down', name, `this standby does not work: ${why}`, wayOut)];
   }
   // A switchover shuts down the old primary. This shutdown waits until every connected standby has confirmed the last
   // WAL, so a standby that hangs delays the switchover.

@@ -2,7 +2,9 @@ import type { BouncerInspection } from '../../domain/inspection.js';
 import type { Finding, ProxyState, SeenProxy } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
+import { shortName } from '../absence.js';
 import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
+import { isOnLostHost } from './absent.js';
 import { forbids, notice, overridable } from './finding.js';
 
 /**
@@ -10,13 +12,16 @@ import { forbids, notice, overridable } from './finding.js';
  * whether the switchover with the given id has ended.
  */
 export function proxyFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
-  const listing = valueOf(facts.proxies);
-  return (listing?.proxies ?? []).flatMap((proxy) => [
+  return livingProxies(facts).flatMap((proxy) => [
     // During a switchover, a paused proxy may still have the address of the old primary. This is not a problem.
     ...(proxy.pause.kind === 'paused' && !isLeftover(proxy.pause.request) ? [] : stale(proxy, facts)),
     ...holding(proxy),
     ...silentBouncers(proxy.id, proxy.bouncers),
   ]);
+}
+
+function livingProxies(facts: Facts): readonly ProxyState[] {
+  return (valueOf(facts.proxies)?.proxies ?? []).filter((proxy) => !isOnLostHost(proxy, facts));
 }
 
 function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly Finding[] {
@@ -73,9 +78,9 @@ export function failedPauseFindings({ proxies }: Facts): readonly Finding[] {
 
 /** Problems that could make a pause fail, or harm clients during the pause. */
 export function pauseFindings(facts: Facts, expiry: Milliseconds | 'never'): readonly Finding[] {
-  const { proxies = [], problems = [] } = valueOf(facts.proxies) ?? {};
+  const { problems = [] } = valueOf(facts.proxies) ?? {};
   const alone = nodesWithoutProxy(facts);
-  const all = [...proxies.map(({ id, bouncers }) => ({ subject: id, bouncers })), ...alone];
+  const all = [...livingProxies(facts).map(({ id, bouncers }) => ({ subject: id, bouncers })), ...alone];
   return [
     ...problems.map((text) =>
       overridable('unread-proxy', '', text, 'update and restart this proxy, or remove its key from etcd'),
@@ -113,7 +118,8 @@ function settings(
  */
 export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
-  return vanishedProxies(facts).map(({ id, host, since }) => {
+  const unexplained = vanishedProxies(facts).filter((proxy) => !isOnLostHost(proxy, facts));
+  return unexplained.map(({ id, host, since }) => {
     const what = `this proxy on ${host || 'an unknown host'} is not registered now; it last registered at ${since || 'an unknown time'}`;
     if (host === '' || !alone.has(shortName(host))) {
       const text = `${what}; a switchover would not pause the clients of this proxy's PgBouncer`;
@@ -136,11 +142,6 @@ export function vanishedProxies({ proxies, seen }: Facts): readonly SeenProxy[] 
   if (listing === undefined) return [];
   const registered = new Set(listing.proxies.map(({ id }) => id));
   return (valueOf(seen) ?? []).filter(({ id }) => !registered.has(id));
-}
-
-/** The host name without the domain. The cluster manager may use short or fully qualified node names. */
-function shortName(host: string): string {
-  return host.split('.')[0]?.toLowerCase() ?? '';
 }
 
 /** Returns the nodes that have no registered proxy, with their PgBouncers. */

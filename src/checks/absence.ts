@@ -1,0 +1,117 @@
+import { isIP } from 'node:net';
+import { isSameHost } from '../domain/address.js';
+import type { ListedMember } from '../domain/coordination.js';
+import { portsOf, type HostProbe } from '../domain/host-probe.js';
+import type { PostgresInspection } from '../domain/inspection.js';
+import type { NodeApi } from '../domain/node-api.js';
+import type { Milliseconds } from '../domain/time.js';
+import { manyListeners } from '../util/deadline.js';
+import type { NodeFacts } from './observe.js';
+
+/** A standby of a native cluster whose `pgcm supervise` cannot be asked. A switchover may go ahead without it. */
+export interface Absence {
+  readonly member: string;
+  readonly endpoint: string;
+  /**
+   * - `host`: neither this command nor the primary hears from the host.
+   * - `supervise`: the host is up, so its PgBouncer may have clients.
+   */
+  readonly down: 'host' | 'supervise';
+}
+
+export interface Lookout {
+  readonly probe: HostProbe;
+  /** The absences that this command has found a moment ago. */
+  readonly known: readonly Absence[];
+}
+
+export interface Attendance {
+  readonly nodes: readonly NodeFacts[];
+  readonly absent: readonly Absence[];
+}
+
+/** How long a host may be silent before it counts as down, and how long if it was already down a moment ago. */
+const SILENCE = { first: 500, again: 100 } satisfies Record<string, Milliseconds>;
+
+/**
+ * Asks all nodes, but does not wait for the timeouts of a host that is down. It takes two witnesses to find that: the
+ * host answers no probe from here, and the primary gets no replies from its PostgreSQL.
+ */
+export async function askPresentNodes(
+  apis: readonly NodeApi[],
+  ask: (api: NodeApi, signal: AbortSignal) => Promise<NodeFacts>,
+  members: Promise<readonly ListedMember[]>,
+  { probe, known }: Lookout,
+  outer: AbortSignal,
+): Promise<Attendance> {
+  const done = new AbortController();
+  const signal = manyListeners(AbortSignal.any([outer, done.signal]));
+  const asked = apis.map((api) => ({ endpoint: api.endpoint, answer: ask(api, signal) }));
+  const primary = Promise.any(asked.map(async ({ answer }) => nativePrimary(await answer))).catch(
+    () => undefined,
+  );
+  const absenceOf = async (endpoint: string, answer: Promise<NodeFacts>): Promise<Absence | NodeFacts> => {
+    const listed = (await members).find((member) => isEndpointOf(member, endpoint));
+    if (listed === undefined) return answer;
+    const { host, ports } = portsOf(listed);
+    const member = listed.name;
+    const within = known.some((one) => one.member === member && one.down === 'host') ? 'again' : 'first';
+    const found = await probe({ host, ports: ports.slice(0, 1) }, SILENCE[within], signal);
+    if (found !== 'silent' && found !== 'refuses') return answer;
+    const witness = await primary;
+    if (witness === undefined || witness.name === member) return answer;
+    const streams = witness.senders.some(({ name, stale }) => name === member && stale === undefined);
+    if (found === 'silent' && !streams) return { member, endpoint, down: 'host' };
+    const node = await answer;
+    return isAnswer(node) ? node : { member, endpoint, down: 'supervise' };
+  };
+  try {
+    const all = await Promise.all(
+      asked.map(({ endpoint, answer }) => {
+        const absence = absenceOf(endpoint, answer);
+        return Promise.race([answer.then((node) => (isAnswer(node) ? node : absence)), absence]);
+      }),
+    );
+    return {
+      nodes: all.flatMap((one) => ('down' in one ? [] : one)),
+      absent: all.flatMap((one) => ('down' in one ? one : [])),
+    };
+  } finally {
+    done.abort();
+  }
+}
+
+function isAnswer({ health, inspection }: NodeFacts): boolean {
+  return health.kind === 'answer' || inspection.kind === 'answer';
+}
+
+/** @throws unless this node is the primary of a native cluster */
+function nativePrimary({ name, health, inspection }: NodeFacts): Pick<PostgresInspection, 'senders'> & {
+  readonly name: string;
+} {
+  const { manager, postgres } = inspection.kind === 'answer' ? inspection.value : {};
+  const isNative = health.kind === 'answer' && health.value.parts.some(({ part }) => part === 'native');
+  const primary = manager?.topology.primary;
+  if (!isNative || postgres === undefined || primary?.kind !== 'one' || primary.name !== name) {
+    throw new Error(`${name} is not the primary of a native cluster`);
+  }
+  return { name, senders: postgres.senders };
+}
+
+/** failover-api-endpoints may give the address of a member, or its host name. */
+function isEndpointOf({ name, address, api }: ListedMember, endpoint: string): boolean {
+  const [, host = '', port = ''] = /^\[?(.*?)\]?(:\d+)$/.exec(endpoint) ?? [];
+  if (port === '' || !api.endsWith(port)) return false;
+  return isIP(host) === 0 ? isSameName(host, name) : isSameHost(host, address);
+}
+
+/** Whether two host names are equal. One of them may lack the domain. */
+export function isSameName(one: string, other: string): boolean {
+  const [a, b] = [one.toLowerCase(), other.toLowerCase()];
+  return a === b || a === shortName(b) || shortName(a) === b;
+}
+
+/** The host name without the domain. The cluster manager may use short or fully qualified node names. */
+export function shortName(host: string): string {
+  return host.split('.')[0]?.toLowerCase() ?? '';
+}

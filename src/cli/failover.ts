@@ -2,9 +2,12 @@ import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
 import type { ConfigOf } from '../config/options.js';
+import { forbids, notice } from '../checks/findings/finding.js';
 import { managerName } from '../checks/observe.js';
 import { events } from '../domain/events.js';
 import { managerLog } from '../domain/log.js';
+import type { NodeApi } from '../domain/node-api.js';
+import type { Finding } from '../domain/switchover.js';
 import { etcdAlarms } from '../etcd/alarms.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
@@ -19,6 +22,8 @@ import { runSwitchover, switchoverSteps } from '../switchover/switchover.js';
 import { switchoverReport } from '../etcd/stores/history-store.js';
 import { planJson } from './text/json.js';
 import { Interrupted } from '../util/interrupt.js';
+import { probeHost } from '../util/probe-host.js';
+import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from './app-host.js';
 import type { Command, CommandContext } from './context.js';
 import {
   apiEndpoints,
@@ -55,6 +60,8 @@ export async function runFailover(
   const context: SwitchoverContext = newContext(
     {
       apis,
+      probeHost,
+      ofCaller: await callerFindings(config, apis, signal),
       log: managerLog(log, () => context.facts && managerName(context.facts)),
       lock: new EtcdFailoverLock(etcd, masterKey, log),
       lockView: new EtcdLockView(etcd, masterKey),
@@ -82,6 +89,18 @@ export async function runFailover(
     for (const api of apis) api.close();
     etcd.close();
   }
+}
+
+/** An application host may read the state of the cluster, so a dry run works there. */
+async function callerFindings(
+  config: ConfigOf<'failover'>,
+  apis: readonly NodeApi[],
+  signal: AbortSignal,
+): Promise<readonly Finding[]> {
+  if (!(await isAppHost(config)) || (await isOperator(apis, config['health-check-timeout'], signal)))
+    return [];
+  const wayOut = whereToFailover(apis.map(({ endpoint }) => endpoint));
+  return [(config['dry-run'] ? notice : forbids)('application-host', '', APP_HOST_MAY_NOT, wayOut)];
 }
 
 function interruptOf(reason: unknown): Interrupt {

@@ -9,6 +9,7 @@ import { Interrupted } from '../util/interrupt.js';
 import { loadInSmallHeap } from '../util/small-heap.js';
 import type { Command, Output } from './context.js';
 import { help } from './help.js';
+import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
 import { buildId, version } from './version.js';
@@ -86,7 +87,10 @@ async function runCommand(
     return 2;
   }
   const command = commandNames.find((name) => name === topic);
-  const loaded = await loadConfig({ command, flags, env, problems, signal });
+  const request = { command, flags, env, problems, signal };
+  const loaded = await loadConfig(request).catch(async (error: unknown) => {
+    throw await withAdviceOnRights(error, request);
+  });
   const log = await startLog(loaded, streams.stderr, command);
   if (command === undefined) {
     streams.stdout.write(showConfig(loaded));

@@ -1,0 +1,47 @@
+import { X509Certificate } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import type { Config } from '../config/options.js';
+import { hasCode } from '../domain/errors.js';
+import type { NodeApi } from '../domain/node-api.js';
+import type { Milliseconds } from '../domain/time.js';
+import { isAppIdentity } from '../setup/app-names.js';
+
+/** Whether this host has joined with the token for application hosts. Every user can read its certificate. */
+export async function isAppHost(config: Pick<Config, 'api-tls-cert'>): Promise<boolean> {
+  try {
+    const { subject } = new X509Certificate(await readFile(config['api-tls-cert']));
+    return isAppIdentity(/^CN=(.*)$/m.exec(subject)?.[1] ?? '');
+  } catch {
+    // There is no certificate, or another check reports what is wrong with it.
+    return false;
+  }
+}
+
+/**
+ * Whether the failover API lets this host move the primary. An administrator may have added an application host to
+ * api-operators. A probe changes nothing, but needs the same right. The first node that answers decides.
+ */
+export function isOperator(
+  apis: readonly NodeApi[],
+  timeout: Milliseconds,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const ask = async (api: NodeApi): Promise<boolean> => {
+    try {
+      await api.probe(0, timeout, signal);
+      return true;
+    } catch (error) {
+      if (hasCode(error, 'forbidden')) return false;
+      throw error;
+    }
+  };
+  return Promise.any(apis.map(ask)).catch(() => false);
+}
+
+export const APP_HOST_MAY_NOT = 'this is an application host, which may not move the primary';
+
+/** @param endpoints the failover APIs of the database hosts, if they are known */
+export function whereToFailover(endpoints: readonly string[]): string {
+  const hosts = endpoints.map((endpoint) => endpoint.replace(/:\d+$/, '')).join(', ');
+  return `on ${hosts === '' ? 'a database host' : `one of the database hosts ${hosts}`}, run: sudo pgcm failover`;
+}

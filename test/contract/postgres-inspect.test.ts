@@ -59,6 +59,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',
       'CREATE ROLE app LOGIN',
+      'CREATE ROLE replicator LOGIN REPLICATION',
     );
     standby = await startPostgres({ standbyOf: primary });
     // Wait for the standby to stream. Do not write any WAL here, because the first test needs an idle primary.
@@ -217,6 +218,36 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
     assert.ok(
       Math.min(...ages) >= 0 && ages[0] === Math.max(...ages),
       `the ages are not sorted: ${ages.join(', ')}`,
+    );
+  });
+
+  it('lists and terminates a transaction that has failed, but has not been rolled back', async () => {
+    const { client: one, pid } = await openTransaction('SELECT 1');
+    await assert.rejects(one.query('SELECT 1 / 0'));
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    const { transactions } = await postgres.inspect(never);
+    assert.deepEqual(
+      transactions.map((t) => [t.pid, t.state, t.age >= 100]),
+      [[pid, 'idle in transaction (aborted)', true]],
+    );
+    assert.deepEqual(
+      (await postgres.terminate(100, never)).map((ended) => ended.pid),
+      [pid],
+    );
+    await assert.rejects(one.query('ROLLBACK'));
+  });
+
+  it("ignores pgcm's pg_rewind, but not an application that takes its name, nor other work of the replication role", async () => {
+    const rename = "SET application_name = 'pgcm rewind'";
+    await openTransaction(rename, 'replicator');
+    const pids = [(await openTransaction(rename)).pid, (await openTransaction('SELECT 1', 'replicator')).pid];
+    assert.deepEqual(
+      (await postgres.inspect(never)).transactions.map(({ pid }) => pid),
+      pids,
+    );
+    assert.deepEqual(
+      (await postgres.terminate(0, never)).map(({ pid }) => pid),
+      pids,
     );
   });
 

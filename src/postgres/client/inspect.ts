@@ -37,19 +37,31 @@ const STATE = `
          END AS timeline,
          EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming') AS receiving`;
 
-/** Clients with an open transaction, except pgcm itself. */
-export const OPEN_TRANSACTIONS = `
-  FROM pg_stat_activity
-  WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid()
-    AND NOT (usename = current_user AND application_name = 'pgcm')`;
+/**
+ * When the transaction began. PostgreSQL clears xact_start if a transaction fails, although the client keeps its server
+ * connection until it rolls back. Such a transaction counts from its last statement.
+ */
+const STARTED = `COALESCE(xact_start, CASE WHEN state = 'idle in transaction (aborted)' THEN state_change END)`;
 
-export const AGE_MS = `(extract(epoch FROM clock_timestamp() - xact_start) * 1000)::bigint::float8`;
+/**
+ * A session of pgcm, or of the pg_rewind that it runs. Any client can choose this application_name. So the session must
+ * also have pgcm's own role, or one that may replicate. (pg_basebackup is not a client backend.)
+ */
+const IS_OWN = `application_name ~ '^pgcm( |$)' AND EXISTS (
+  SELECT FROM pg_roles r WHERE r.oid = usesysid AND (r.rolname = current_user OR r.rolreplication OR r.rolsuper))`;
+
+/** Clients with an open transaction, except pgcm itself. */
+const OPEN_TRANSACTIONS = `
+  FROM pg_stat_activity
+  WHERE backend_type = 'client backend' AND ${STARTED} IS NOT NULL AND pid <> pg_backend_pid() AND NOT (${IS_OWN})`;
+
+const AGE_MS = `(extract(epoch FROM clock_timestamp() - ${STARTED}) * 1000)::bigint::float8`;
 
 const TRANSACTIONS = `
   SELECT pid, usename::text, datname::text, application_name, COALESCE(host(client_addr), '') AS address,
          ${AGE_MS} AS age_ms, COALESCE(state, '') AS state, left(query, ${QUERY_LENGTH}) AS query
   ${OPEN_TRANSACTIONS}
-  ORDER BY xact_start, pid LIMIT ${MOST_TRANSACTIONS}`;
+  ORDER BY ${STARTED}, pid LIMIT ${MOST_TRANSACTIONS}`;
 
 /** The parameter `what` is the name of the server. It is used in error messages. */
 export async function inspectPostgres(
@@ -93,17 +105,17 @@ function toTransaction(row: Row): OpenTransaction {
 const CHECK_INTERVAL: Milliseconds = 50;
 
 const BLOCKERS = `
-  SELECT pid, usename::text, ${AGE_MS} AS age_ms, xact_start::text AS started
+  SELECT pid, usename::text, ${AGE_MS} AS age_ms, ${STARTED}::text AS started
   ${OPEN_TRANSACTIONS} AND ${AGE_MS} >= $1
-  ORDER BY xact_start, pid`;
+  ORDER BY ${STARTED}, pid`;
 
 /**
  * Terminates a backend only if it is still in the transaction that the BLOCKERS query found. In the meantime, the pid
  * may have been reused for another client, or the client may have begun another transaction.
  */
-const TERMINATE_BACKEND = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND xact_start = $2::timestamptz`;
+const TERMINATE_BACKEND = `SELECT pg_terminate_backend(pid) AS ended ${OPEN_TRANSACTIONS} AND pid = $1 AND ${STARTED} = $2::timestamptz`;
 
-const STILL_THERE = `SELECT pid ${OPEN_TRANSACTIONS} AND pid = ANY($1) AND xact_start = ANY($2::timestamptz[])`;
+const STILL_THERE = `SELECT pid ${OPEN_TRANSACTIONS} AND pid = ANY($1) AND ${STARTED} = ANY($2::timestamptz[])`;
 
 /**
  * Terminates the backends whose transaction has been open for at least `olderThan`, and waits until these backends are

@@ -13,7 +13,7 @@ const DATABASE_NOT_PAUSED = 'is not paused';
 /** The answer to PAUSE or RESUME of a database that does not exist. */
 const NO_DATABASE = 'no such database';
 
-const DRAIN_CHECK_INTERVAL = 20;
+const DRAIN_CHECK_INTERVAL = 5;
 const LOGIN_CHECK_INTERVAL = 2;
 const LOGIN_WAIT = 250;
 
@@ -65,14 +65,17 @@ export class PgBouncer implements Bouncer {
     await this.#untilNoLogins(scope, signal);
     this.#paused = scope;
     const commands = pauseCommands(scope);
-    const progress = { sent: false };
+    const progress = { sent: false, answered: false };
     try {
       await inLanes(commands, PAUSES_AT_ONCE, signal, (command, on) =>
         this.#pauseOne(command, on, () => (progress.sent = true)),
       );
+      progress.answered = true;
+      await this.#untilDrained(scope, signal);
     } catch (error) {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
-      if (!progress.sent || (commands.length === 1 && hasCode(error, 'refused'))) throw error;
+      const isRefused = commands.length === 1 && !progress.answered && hasCode(error, 'refused');
+      if (!progress.sent || isRefused) throw error;
       const undoing = this.#undo(error);
       this.#undoing = undoing;
       throw await undoing;
@@ -84,9 +87,7 @@ export class PgBouncer implements Bouncer {
    * PgBouncer would then reject queries after the pause. See docs/decisions/0004-login-retry.md.
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    const isLoggingIn = (pool: Row): boolean =>
-      (scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '')) &&
-      this.#number(pool, 'sv_login') > 0;
+    const isLoggingIn = (pool: Row): boolean => this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
     try {
       await runWithDeadline(
         'waiting for logins',
@@ -108,9 +109,7 @@ export class PgBouncer implements Bouncer {
     try {
       await this.#console.askPatiently(command, signal, onSent);
     } catch (error) {
-      if (errorContains(error, NO_DATABASE)) return;
-      if (!errorContains(error, ALREADY_PAUSED)) throw error;
-      await this.#untilDrained(signal);
+      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
     }
   }
 
@@ -187,15 +186,15 @@ export class PgBouncer implements Bouncer {
   }
 
   /**
-   * Waits for the completion of a PAUSE that was sent on another admin connection. The answer "already paused" is not
-   * enough, because that PAUSE may still be waiting for transactions. The PAUSE is complete when sv_active and
-   * sv_tested are 0 in every row of SHOW POOLS. PgBouncer itself waits for this condition before it answers a PAUSE.
+   * Waits until no server connection of the paused databases is in use. PgBouncer's answer to PAUSE does not prove that:
+   * - "Already paused" may refer to a PAUSE that is still waiting for transactions.
+   * - Once anybody has run WAIT_CLOSE, PgBouncer 1.18 and 1.24 answer every PAUSE at once.
    */
-  async #untilDrained(signal: AbortSignal): Promise<void> {
+  async #untilDrained(scope: PauseScope, signal: AbortSignal): Promise<void> {
     for (;;) {
       const pools = await this.#console.ask('SHOW POOLS', signal);
       const inUse = (row: Row): number => this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
-      if (!pools.some((row) => inUse(row) > 0)) return;
+      if (!pools.some((row) => this.#isIn(scope, row) && inUse(row) > 0)) return;
       if ((await sleep(DRAIN_CHECK_INTERVAL, signal)) === 'aborted') {
         throw abortError(signal, `PgBouncer at ${this.name}: waiting for open transactions`);
       }
@@ -218,6 +217,10 @@ export class PgBouncer implements Bouncer {
         { cause: error },
       );
     }
+  }
+
+  #isIn(scope: PauseScope, pool: Row): boolean {
+    return scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '');
   }
 
   #database(row: Row): BouncerDatabase {

@@ -44,13 +44,13 @@ const WAIT_FOR_OTHERS: Milliseconds = 500;
  * pause. `PauseManager` calls one method at a time. Only `shortenAfterReload` may run while another method is running.
  */
 export class PauseExecutor {
-  readonly waits = new ClientWaits();
   readonly #options: PauseExecutorOptions;
   readonly #enqueue: (work: () => Promise<void>) => Promise<void>;
   readonly #loginRetry: LoginRetry;
   readonly #problems = new LogOnce();
   /** PgBouncers that `resumeAll` could not resume. `resumeRemaining` tries again. */
   readonly #unresumed = new Set<Bouncer>();
+  #waits = new ClientWaits(() => this.#scope);
   #paused = false;
   #restoreTimer: NodeJS.Timeout | undefined;
 
@@ -59,9 +59,22 @@ export class PauseExecutor {
     this.#options = options;
     this.#enqueue = enqueue;
     this.#loginRetry = new LoginRetry(options.timeout, options.log);
+    this.#waits.end();
+  }
+
+  /** The waits of the clients in the current or most recent pause. */
+  get waits(): ClientWaits {
+    return this.#waits;
+  }
+
+  /** Call this when a pause begins while no other pause is in force. */
+  measureAnew(): void {
+    this.#waits.cancel();
+    this.#waits = new ClientWaits(() => this.#scope);
   }
 
   close(): void {
+    this.#waits.cancel();
     clearTimeout(this.#restoreTimer);
     this.#unresumed.clear();
   }
@@ -100,8 +113,10 @@ export class PauseExecutor {
       // PAUSE usually times out because of open transactions, so the error message mentions them. But PAUSE also times
       // out if PgBouncer hangs.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
-      await runWithDeadline(`PAUSE on ${bouncer.name}, which waits for open transactions`, ms, on, (within) =>
-        bouncer.pause(scope, within),
+      const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
+      await this.#waits.during(
+        bouncer,
+        runWithDeadline(what, ms, on, (within) => bouncer.pause(scope, within)),
       );
     });
   }
@@ -145,12 +160,11 @@ export class PauseExecutor {
    */
   async resumeAll(maySkip: boolean, signal: AbortSignal): Promise<void> {
     const { bouncers } = this.#options;
-    this.waits.end();
     const failed: Bouncer[] = [];
     const results = await Promise.allSettled(
       bouncers.map(async (bouncer) => {
         try {
-          await this.#resume(bouncer, signal);
+          await this.#waits.around(bouncer, () => this.#resume(bouncer, signal));
         } catch (error) {
           failed.push(bouncer);
           throw error;
@@ -161,6 +175,7 @@ export class PauseExecutor {
     const failure = results.find((result) => result.status === 'rejected');
     if (failure !== undefined && !(maySkip && failed.length < bouncers.length)) throw failure.reason;
     for (const bouncer of failed) this.#unresumed.add(bouncer);
+    this.#waits.end();
     this.#paused = false;
     this.#restoreLater();
   }
@@ -214,7 +229,7 @@ export class PauseExecutor {
   async #check(bouncer: Bouncer, isStrict: boolean, signal: AbortSignal): Promise<void> {
     await this.#pauseAgain(bouncer, isStrict, signal);
     const pools = await this.#ask(`SHOW POOLS on ${bouncer.name}`, signal, (on) => bouncer.pools(on));
-    this.waits.record(bouncer, pools);
+    this.#waits.record(bouncer, pools);
     if (!this.#loginRetry.isShort(bouncer)) await this.#shorten(bouncer, signal);
   }
 

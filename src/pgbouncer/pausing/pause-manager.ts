@@ -64,8 +64,8 @@ const API = 'api';
 const CHECK_INTERVAL: Milliseconds = 250;
 /**
  * The delay before the first check of a pause. If several proxies share this host, an immediate check could slow down
- * the proxies that are still sending PAUSE. But the delay must be short, or a brief pause would end before pgcm has
- * counted the waiting clients.
+ * the proxies that are still sending PAUSE. But if no check has seen the waiting clients, pgcm must count them right
+ * before the RESUME.
  */
 const FIRST_CHECK_DELAY: Milliseconds = 150;
 
@@ -112,6 +112,14 @@ export class PauseManager implements Service {
    */
   get endsAt(): Milliseconds | undefined {
     return this.#active.endsAt;
+  }
+
+  /**
+   * The longest wait of a client in the current or most recent pause. Each pause has its own promise, which resolves
+   * when the paused clients have been served.
+   */
+  get longestWait(): Promise<Milliseconds> {
+    return this.#executor.waits.result;
   }
 
   /**
@@ -179,7 +187,7 @@ export class PauseManager implements Service {
         ledBefore: new Map(before?.ledBefore),
         complete: false,
       };
-      if (!this.paused) this.#executor.waits.begin();
+      if (!this.paused) this.#executor.measureAnew();
       // `put` starts the expiry timer. Call it before PAUSE, because clients already wait while PAUSE is running.
       this.#active.put(pause);
       try {
@@ -259,6 +267,9 @@ export class PauseManager implements Service {
     this.#active.clear();
     clearTimeout(this.#nextCheck);
     this.#publish();
+    void this.longestWait.then((longest) => {
+      if (!this.paused && longest !== this.status.value.longestWait) this.#publish();
+    });
     if (this.#executor.hasUnresumed) this.#scheduleCheck(FIRST_CHECK_DELAY);
   }
 

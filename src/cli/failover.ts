@@ -115,6 +115,7 @@ function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
     healthCheckTimeout: config['health-check-timeout'],
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
+    quietTimeout: config['quiet-timeout'],
     pauseTimeout: config['pause-timeout'],
     // A pause-expiry of 0 means that the pause never expires. pgcm accepts 0 only if allow-endless-pause is set.
     pauseExpiry: expiry === 0 ? 'never' : expiry,

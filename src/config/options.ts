@@ -932,14 +932,23 @@ export const options = {
     explain:
       'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients.',
   }),
+  'quiet-timeout': option({
+    kind: duration('allowed'),
+    default: 30_000,
+    commands: ['failover'],
+    explain:
+      'How long to wait for a moment without long transactions before pausing the clients. This wait does not ' +
+      'affect clients. pgcm failover gives up if a transaction has been open for longer than this time and ' +
+      'pause-timeout. With 0, or with force, pgcm does not wait.',
+  }),
   'pause-timeout': option({
     kind: duration(),
     default: 5_000,
     commands: ['failover'],
     explain:
       'How long PgBouncer may wait for open transactions to end. New statements wait meanwhile, so one ' +
-      'long transaction can make all other clients wait this long. After this time, pgcm failover gives ' +
-      'up, and clients continue on the old primary.',
+      'long transaction can make all other clients wait this long. pgcm failover first tries shorter times, ' +
+      'unless force is set. If an attempt of this length fails too, it gives up, and clients continue on the old primary.',
   }),
   'pause-expiry': option({
     kind: duration('allowed'),

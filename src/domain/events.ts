@@ -90,6 +90,8 @@ export const events = {
   checkFinding: 'check.finding',
   checkWaiting: 'check.waiting',
   checkpointError: 'checkpoint.error',
+  blockersWaiting: 'blockers.waiting',
+  pauseRetry: 'pause.retry',
   blockersTerminate: 'blockers.terminate',
   historyError: 'history.error',
 

@@ -32,14 +32,32 @@ export interface PauseRequest {
   readonly duration: Milliseconds | 'never';
   /** How long PgBouncer may wait for open transactions to end. */
   readonly timeout: Milliseconds;
+  /**
+   * A switchover can try several times to pause the clients. It counts its attempts from 1. Each attempt has its own
+   * `duration`. Older versions make one attempt, and omit this field.
+   */
+  readonly attempt?: number | undefined;
 }
 
 /** How a proxy has reacted to a pause request. */
 export type ProxyPause =
   | { readonly kind: 'running' }
-  | { readonly kind: 'paused'; readonly request: string }
-  /** The pause failed, so the clients of this proxy continue. */
-  | { readonly kind: 'failed'; readonly request: string; readonly error: string };
+  | { readonly kind: 'paused'; readonly request: string; readonly attempt?: number | undefined }
+  /** The pause failed, so the clients of this proxy continue. `busy`: PAUSE timed out, so another attempt may work. */
+  | {
+      readonly kind: 'failed';
+      readonly request: string;
+      readonly error: string;
+      readonly attempt?: number | undefined;
+      readonly busy?: boolean | undefined;
+    };
+
+/** The longest wait of a proxy's clients in one switchover, over all attempts up to `attempt`. */
+export interface ProxyWaits {
+  readonly request: string;
+  readonly attempt: number;
+  readonly longest: Milliseconds;
+}
 
 /**
  * Whether the proxy makes clients wait because the primary is lost. `held`: the clients wait. `over`: the time limit
@@ -64,6 +82,10 @@ export interface ProxyState {
   readonly clientsWaiting: number;
   /** The longest time that a client waited during the last completed pause. */
   readonly longestWait: Milliseconds;
+  /** Whether the proxy knows `PauseRequest.attempt`. Older versions pause only once for each switchover. */
+  readonly repeatsPauses?: boolean | undefined;
+  /** Set once the clients that a switchover had paused have been served. */
+  readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];
   /** The current error, or an empty string if there is none. */
   readonly error: string;
@@ -134,9 +156,11 @@ export interface SwitchoverReport {
   readonly findings: readonly Finding[];
   /** Whether the switchover was started with --force. */
   readonly forced: boolean;
-  /** The time from the start of the pause until all clients had resumed, or 0 if no client was paused. */
+  /** The time from the start of the last pause until all clients had resumed, or 0 if no client was paused. */
   readonly pause: Milliseconds;
-  /** The longest time that any client waited, if known. */
+  /** The lengths of the pauses before the last one. pgcm gave them up, because transactions stayed open. */
+  readonly earlierPauses?: readonly Milliseconds[] | undefined;
+  /** The longest time that any client waited in any of the pauses, if known. */
   readonly longestWait: Milliseconds | undefined;
 }
 

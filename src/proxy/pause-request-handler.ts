@@ -1,10 +1,10 @@
-import { describeError, PgcmError } from '../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Revision } from '../domain/route.js';
 import type { RouteProbe } from '../domain/route-probe.js';
 import type { PauseRequests } from '../domain/stores.js';
-import type { PauseRequest, ProxyPause } from '../domain/switchover.js';
+import type { PauseRequest, ProxyPause, ProxyWaits } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseReason } from '../pgbouncer/pausing/active-pauses.js';
 import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
@@ -18,7 +18,7 @@ import type { VerifiedRoute } from './route-applier.js';
 
 export interface PauseRequestHandlerOptions {
   readonly requests: PauseRequests;
-  readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status'>;
+  readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status' | 'longestWait'>;
   readonly verified: Latest<VerifiedRoute | undefined>;
   /**
    * Checks whether the primary accepts writes. If `pgcm failover` dies during a switchover, the paused clients continue
@@ -47,10 +47,14 @@ interface Reading {
   readonly at: Milliseconds;
 }
 
+/** The latest attempt of one switchover to pause the clients. */
 interface SeenRequest {
+  readonly attempt: number;
+  /** The longest wait of a client in this attempt and the earlier ones. */
+  longestWait: Promise<Milliseconds>;
   /** The expiry time of the pause, on the monotonic clock. Later updates of the request do not change this time. */
   readonly endsAt: Milliseconds;
-  /** True once the attempt to pause has succeeded or failed. The proxy does not retry a failed pause. */
+  /** True once the attempt to pause has succeeded or failed. Only a new attempt pauses the clients again. */
   isDecided: boolean;
   /**
    * The etcd revision of a route (the address of the primary). Once PgBouncer uses that route, the clients may
@@ -75,6 +79,8 @@ export class PauseRequestHandler implements Service {
   readonly name = 'pause-requests';
   /** The state that this proxy reports to `pgcm failover`: whether its clients are paused. */
   readonly pause = new Latest<ProxyPause>({ kind: 'running' });
+  /** How long clients waited in the last switchover. */
+  readonly waits = new Latest<ProxyWaits | undefined>(undefined);
   /**
    * Resolves after the first read from etcd. If that read finds a pause request, the promise also waits for the attempt
    * to pause the clients.
@@ -146,27 +152,31 @@ export class PauseRequestHandler implements Service {
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
   }
 
-  #remember({ id, duration, release: asked, next }: PauseRequest, at: Milliseconds): void {
+  #remember({ id, duration, release: asked, next, attempt = 1 }: PauseRequest, at: Milliseconds): void {
     const release = asked ?? next;
     const known = this.#seen.get(id);
-    if (known !== undefined) {
+    if (known !== undefined && attempt <= known.attempt) {
       known.release = release ?? known.release;
       return;
     }
     const endsAt = duration === 'never' ? Number.POSITIVE_INFINITY : at + duration;
-    this.#seen.set(id, { endsAt, isDecided: false, release, isLetGo: false });
+    const longestWait = known?.longestWait ?? Promise.resolve(0);
+    this.#seen.set(id, { attempt, longestWait, endsAt, isDecided: false, release, isLetGo: false });
     const [oldest] = this.#seen.keys();
     if (oldest !== undefined && this.#seen.size > MAX_REMEMBERED_REQUESTS) this.#seen.delete(oldest);
   }
 
-  async #hold({ id, timeout }: PauseRequest, signal: AbortSignal): Promise<void> {
+  async #hold({ id, timeout, attempt }: PauseRequest, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
     if (seen === undefined || seen.isDecided) return;
+    const { pauses } = this.#options;
+    const before = pauses.longestWait;
+    const answer = { request: id, ...(attempt === undefined ? {} : { attempt }) };
     try {
       if (monotonic() >= seen.endsAt)
         throw new PgcmError('refused', 'the pause had expired before this proxy could begin it');
-      await this.#options.pauses.hold(reasonOf(id), { timeout, endsAt: seen.endsAt }, undefined, signal);
-      this.pause.set({ kind: 'paused', request: id });
+      await pauses.hold(reasonOf(id), { timeout, endsAt: seen.endsAt }, undefined, signal);
+      this.pause.set({ kind: 'paused', ...answer });
       seen.isDecided = true;
     } catch (thrown) {
       // An aborted `signal` does not count as a failed pause. It means that the request has changed, or that the proxy
@@ -179,8 +189,14 @@ export class PauseRequestHandler implements Service {
         { switchover: id, error },
         'pgcm could not pause the clients for this switchover',
       );
-      this.pause.set({ kind: 'failed', request: id, error });
+      const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out');
+      this.pause.set({ kind: 'failed', ...answer, error, ...(isBusy ? { busy: true } : {}) });
     } finally {
+      // If no pause has begun, `longestWait` still belongs to an earlier one.
+      if (this.#isHeld(id) || pauses.longestWait !== before)
+        seen.longestWait = Promise.all([seen.longestWait, pauses.longestWait]).then((both) =>
+          Math.max(...both),
+        );
       this.#setReady();
     }
   }
@@ -272,6 +288,9 @@ export class PauseRequestHandler implements Service {
         this.#log.info(events.pauseRequest, { switchover: id, outcome, elapsed });
         const { value } = this.pause;
         if (value.kind !== 'running' && value.request === id) this.pause.set({ kind: 'running' });
+        void seen?.longestWait.then((longest) =>
+          this.waits.set({ request: id, attempt: seen.attempt, longest }),
+        );
         return;
       } catch (thrown) {
         const error = describeError(thrown);
@@ -295,7 +314,7 @@ export class PauseRequestHandler implements Service {
       if (this.#seen.get(value.request)?.isLetGo === true) continue;
       const { request } = value;
       const isCurrent = this.#reading.value?.request?.id === request;
-      this.pause.set(isCurrent ? { kind: 'failed', request, error: EXPIRED } : { kind: 'running' });
+      this.pause.set(isCurrent ? { ...value, kind: 'failed', error: EXPIRED } : { kind: 'running' });
     }
   }
 
@@ -316,5 +335,10 @@ function reasonOf(id: string): PauseReason {
 }
 
 function isSame(one: PauseRequest | undefined, other: PauseRequest | undefined): boolean {
-  return one?.id === other?.id && one?.phase === other?.phase && one?.release === other?.release;
+  return (
+    one?.id === other?.id &&
+    one?.phase === other?.phase &&
+    one?.release === other?.release &&
+    one?.attempt === other?.attempt
+  );
 }

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/bouncer.js';
 import type { HoldState } from '../domain/hold.js';
 import type { Registration } from '../domain/stores.js';
-import type { ProxyHold, ProxyPause, ProxyState } from '../domain/switchover.js';
+import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../pgbouncer/pausing/pause-manager.js';
@@ -19,7 +19,11 @@ export interface RegistrarOptions {
     readonly states: Latest<RouteState>;
     readonly verified: Latest<VerifiedRoute | undefined>;
   };
-  readonly requests: { readonly pause: Latest<ProxyPause>; readonly ready: Promise<void> };
+  readonly requests: {
+    readonly pause: Latest<ProxyPause>;
+    readonly waits: Latest<ProxyWaits | undefined>;
+    readonly ready: Promise<void>;
+  };
   readonly pauses: { readonly status: Latest<PauseStatus> };
   readonly hold: Latest<HoldState>;
   readonly bouncers: readonly Bouncer[];
@@ -98,7 +102,15 @@ export class Registrar implements Service {
         this.#options.registration.set(state);
       }
       await anyChanged(
-        [routes.states, routes.verified, requests.pause, pauses.status, hold, this.#inspections],
+        [
+          routes.states,
+          routes.verified,
+          requests.pause,
+          requests.waits,
+          pauses.status,
+          hold,
+          this.#inspections,
+        ],
         signal,
       );
     }
@@ -139,6 +151,8 @@ export class Registrar implements Service {
       clientsWaiting: isPaused ? status.clientsWaiting : waiting,
       // The longest client wait is not known until the pause ends, so keep the previous value until then.
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
+      repeatsPauses: true,
+      waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       error: troubleOf(routes.states.value),
     };

@@ -2,17 +2,24 @@ import { PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Revision } from '../domain/route.js';
 import type { ProxyListing } from '../domain/stores.js';
-import type { ProxyState } from '../domain/switchover.js';
+import type { ProxyPause, ProxyState } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { runUntil } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
-import { planOf, type SwitchoverContext } from './context.js';
+import { attemptOf, planOf, type SwitchoverContext } from './context.js';
 
 /**
  * Each proxy has a timeout for pausing or resuming its clients. `pgcm failover` waits for that timeout plus this
  * margin, so that a proxy that times out can still report why.
  */
 const GRACE: Milliseconds = 1_000;
+
+/** A PgBouncer did not finish its PAUSE in time, normally because of an open transaction. Another attempt may work. */
+export class StillBusy extends PgcmError {
+  constructor(message: string) {
+    super('timed-out', message);
+  }
+}
 
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
@@ -34,7 +41,7 @@ export async function untilProxiesPaused(
     // have not reported a pause yet, because their report may still be on its way.
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
-    for (const { id } of counted.filter((proxy) => isPaused(proxy, context))) paused.add(id);
+    for (const { id } of counted.filter((proxy) => hasPausedNow(proxy, context))) paused.add(id);
     const left = [...expected].filter((id) => !paused.has(id));
     const here = new Set(counted.map(({ id }) => id));
     const gone = left.filter((id) => !here.has(id));
@@ -51,13 +58,26 @@ export async function untilProxiesPaused(
   return paused;
 }
 
-function requireNotFailed({ id, pause }: ProxyState, { holder }: SwitchoverContext): void {
-  if (pause.kind !== 'failed' || pause.request !== holder.id) return;
-  throw new PgcmError(
-    'timed-out',
-    `proxy ${id} could not pause its clients: ${pause.error}; wait longer for open transactions (--pause-timeout), ` +
-      'or end them (--terminate-blockers)',
-  );
+function requireNotFailed({ id, pause }: ProxyState, context: SwitchoverContext): void {
+  if (pause.kind !== 'failed' || !answersAttempt(pause, context)) return;
+  const text = `proxy ${id} could not pause its clients: ${pause.error}`;
+  throw pause.busy === true ? new StillBusy(text) : new PgcmError('timed-out', `${text}; ${WAY_OUT}`);
+}
+
+export const WAY_OUT =
+  'wait longer for open transactions (--pause-timeout), or end them (--terminate-blockers)';
+
+/** The state of a proxy in etcd may still be its answer to an earlier attempt. */
+function answersAttempt(
+  { request, attempt = 1 }: Exclude<ProxyPause, { kind: 'running' }>,
+  context: SwitchoverContext,
+): boolean {
+  return request === context.holder.id && attempt === attemptOf(context);
+}
+
+/** Whether the proxy has paused its clients for the current attempt. */
+export function hasPausedNow({ pause }: ProxyState, context: SwitchoverContext): boolean {
+  return pause.kind === 'paused' && answersAttempt(pause, context);
 }
 
 function isPaused({ pause }: ProxyState, { holder }: SwitchoverContext): boolean {

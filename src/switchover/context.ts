@@ -68,7 +68,10 @@ export type Move =
   | { readonly kind: 'accepted'; readonly target: Located }
   | { readonly kind: 'done'; readonly target: Located; readonly route: Route };
 
+/** One attempt to pause the clients. */
 export interface Pausing {
+  /** The lengths of the attempts that pgcm has given up before this one. */
+  readonly earlier: readonly Milliseconds[];
   /** The time (on the monotonic clock) at which pgcm began to pause the clients. */
   readonly since: Milliseconds;
   /** The route (the primary's address) that etcd held before the move. */
@@ -141,6 +144,11 @@ export function newContext(
     move: { kind: 'not-begun' },
     writable: undefined,
   };
+}
+
+/** The number of the current attempt to pause the clients. The first is 1. */
+export function attemptOf({ pausing }: SwitchoverContext): number {
+  return (pausing?.earlier.length ?? 0) + 1;
 }
 
 export function planOf({ plan }: SwitchoverContext): Plan {

@@ -12,6 +12,7 @@ export function reportOf(
   { steps }: Pick<PipelineResult, 'steps'>,
   outcome: Outcome,
   elapsed: Milliseconds,
+  longestWait: Milliseconds | undefined,
 ): SwitchoverReport {
   const { holder, findings, pausing, options } = context;
   return {
@@ -29,7 +30,8 @@ export function reportOf(
     findings,
     forced: options.force,
     pause: pausing?.until === undefined ? 0 : Math.round(pausing.until - pausing.since),
-    longestWait: longestWait(context),
+    ...(pausing !== undefined && pausing.earlier.length > 0 ? { earlierPauses: pausing.earlier } : {}),
+    longestWait,
   };
 }
 
@@ -44,22 +46,15 @@ function toOf({ plan, move }: SwitchoverContext): SwitchoverReport['to'] {
   return plan === undefined ? undefined : { name: plan.target, address: plan.targetAddress ?? '' };
 }
 
-/**
- * The longest wait of a client, according to the proxies that paused. Ignores proxies that are no longer registered in
- * etcd. Returns undefined if no proxy is left.
- */
-function longestWait({ watched, pausing }: SwitchoverContext): Milliseconds | undefined {
-  const states = watched?.proxies.newest?.proxies.filter(({ id }) => pausing?.proxies.has(id)) ?? [];
-  return states.length === 0 ? undefined : Math.max(...states.map(({ longestWait: wait }) => wait));
-}
-
 /** How long clients were paused, and how long they waited. */
 export function describePause(
-  { pause, longestWait: wait }: SwitchoverReport,
+  { pause, earlierPauses = [], longestWait: wait }: SwitchoverReport,
   format: (span: Milliseconds) => string,
 ): string {
   if (pause === 0) return 'no clients were paused';
-  const paused = `clients were paused for ${format(pause)}`;
+  const lengths = [...earlierPauses, pause].map((length) => format(length));
+  const times = lengths.length > 1 ? ` ${lengths.length} times,` : '';
+  const paused = `clients were paused${times} for ${lengths.join(', then ')}`;
   if (wait === undefined) return paused;
   return wait === 0
     ? `${paused}, but none of them had to wait`

@@ -6,6 +6,7 @@ import { runWithDeadline } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import type { SwitchoverContext } from './context.js';
 import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
+import { longestWait } from './pausing/waits.js';
 import { runPipeline, undoing, type Step } from './pipeline.js';
 import { reportOf } from './report.js';
 import { check } from './steps/check.js';
@@ -65,9 +66,10 @@ export async function runSwitchover(
   interrupt.removeEventListener('abort', onInterrupt);
   const reason = interrupt.aborted ? interruption.of(interrupt.reason) : undefined;
   const outcome = outcomeOf(result, context, reason);
+  const waited = await longestWait(context);
   const report = await store(
     context,
-    reportOf(context, result, outcome, Math.round(monotonic() - startedAt)),
+    reportOf(context, result, outcome, Math.round(monotonic() - startedAt), waited),
   );
   await Promise.allSettled([context.watched?.proxies.close(), context.watched?.route.close()]);
   logEnd(context, report);
@@ -131,6 +133,7 @@ function logEnd({ log }: SwitchoverContext, report: SwitchoverReport): void {
     outcome: report.outcome,
     status: report.status,
     clients_waited_ms: report.pause,
+    longest_wait_ms: report.longestWait,
     ...Object.fromEntries(report.steps.map(({ name, ms }) => [`${name}_ms`, ms])),
   };
   if (report.status === 0) log.info(events.failoverEnd, fields, report.message);

@@ -54,6 +54,10 @@ export class FakeCluster {
   transactions: readonly OpenTransaction[] = [];
   /** How the proxies answer a pause request. If this is undefined, they never answer. */
   proxyAnswer: 'paused' | 'failed' | undefined = 'paused';
+  /** If this is true, a proxy cannot pause while `transactions` is not empty. It says so at once. */
+  transactionsBlock = false;
+  /** Whether proxies that join from now on are of the current version, which repeats pauses and reports waits. */
+  proxiesRepeat = false;
   rejoined: RejoinOutcome = { kind: 'streaming', already: false };
   constraint = false;
   locked = false;
@@ -91,7 +95,7 @@ export class FakeCluster {
 
   /** Registers a proxy. If a pause has already been requested, the proxy obeys that request. */
   join(id: string): void {
-    this.proxies.put(proxyOf(id, { route: this.#route() }));
+    this.proxies.put(proxyOf(id, { route: this.#route(), repeatsPauses: this.proxiesRepeat }));
     this.#obey();
   }
 
@@ -117,10 +121,14 @@ export class FakeCluster {
           if (this.paused.delete(proxy.id)) this.deeds.push(`resume ${proxy.id} ${route?.address ?? ''}`);
           this.#tell(proxy, running);
         } else if (request.phase === 'pause' && proxy.pause.kind === 'running') {
-          if (this.proxyAnswer === 'paused') {
+          const answer = { request: request.id, attempt: proxy.repeatsPauses ? request.attempt : undefined };
+          if (this.transactionsBlock && this.transactions.length > 0) {
+            const failure = { error: 'PAUSE timed out', busy: proxy.repeatsPauses };
+            this.#tell(proxy, { ...running, pause: { kind: 'failed', ...answer, ...failure } });
+          } else if (this.proxyAnswer === 'paused') {
             this.paused.add(proxy.id);
             this.deeds.push(`pause ${proxy.id}`);
-            this.#tell(proxy, { ...running, pause: { kind: 'paused', request: request.id } });
+            this.#tell(proxy, { ...running, pause: { kind: 'paused', ...answer } });
           } else if (this.proxyAnswer === 'failed') {
             const error = 'a transaction stayed open';
             this.#tell(proxy, { ...running, pause: { kind: 'failed', request: request.id, error } });
@@ -171,6 +179,7 @@ export class FakeCluster {
         healthCheckTimeout: 1_000,
         lockTimeout: 200,
         checkpointTimeout: 1_000,
+        quietTimeout: 30_000,
         pauseTimeout: 1_000,
         pauseExpiry: 5_000,
         resumeTimeout: 200,

@@ -412,7 +412,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
   ],
   transactions: [
     {
-      what: 'a transaction has been open for longer than pause-timeout',
+      what: 'a transaction has been open for longer than quiet-timeout',
       change: transaction({ age: 61_000 }),
       finds: ['overridable', 'blocker', 'pg01', /pid 4711 \(user app.*1m1s, active: UPDATE stock/],
     },
@@ -420,7 +420,19 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       what: 'an idle transaction has been open for more than 1 s',
       change: transaction({ state: 'idle in transaction', age: 1_500 }),
       options: { pauseTimeout: 5_000 },
-      finds: ['overridable', 'blocker', 'pg01', /idle in transaction/],
+      finds: ['notice', 'blocker', 'pg01', /idle in transaction.*will wait for this transaction/],
+    },
+    {
+      what: 'a transaction has been open for longer than pause-timeout, but pgcm can wait for it',
+      change: transaction({ age: 6_000 }),
+      options: { pauseTimeout: 5_000 },
+      finds: ['notice', 'blocker', 'pg01', /will wait for this transaction/],
+    },
+    {
+      what: 'a transaction has been open for longer than pause-timeout, and quiet-timeout is 0',
+      change: transaction({ age: 6_000 }),
+      options: { pauseTimeout: 5_000, quietTimeout: 0 },
+      finds: ['overridable', 'blocker', 'pg01', /open for 6s/],
     },
     {
       what: '--terminate-blockers will end a transaction',

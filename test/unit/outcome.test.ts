@@ -10,6 +10,7 @@ const address = parseAddress('10.77.0.12');
 const target = { name: 'pg02', address };
 const route = { address, revision: 9n };
 const pausing: Pausing = {
+  earlier: [],
   since: 0,
   from: { address: parseAddress('10.77.0.11'), revision: 1n },
   byRpc: [],

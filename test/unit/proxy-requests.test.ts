@@ -113,6 +113,46 @@ describe('a proxy during a switchover', () => {
     assert.deepEqual(await running, []);
   });
 
+  it('pauses again for a new attempt of the same switchover, but not for an earlier one', async () => {
+    await started();
+    bouncer.openTransactions = 1;
+    requests.put(request({ attempt: 1, timeout: 20 }));
+    await eventually(() => state()?.pause.kind === 'failed');
+    assert.deepEqual(
+      { ...state()?.pause, error: '' },
+      { kind: 'failed', request: 'a', attempt: 1, busy: true, error: '' },
+    );
+    bouncer.endTransaction();
+    requests.put(request({ attempt: 2 }));
+    await acknowledged();
+    assert.deepEqual(state()?.pause, { kind: 'paused', request: 'a', attempt: 2 });
+    requests.put(request({ attempt: 2, phase: 'abort' }));
+    await eventually(() => !bouncer.paused);
+    requests.put(request({ attempt: 1 }));
+    await stays(() => !bouncer.paused, 50);
+  });
+
+  it('publishes the longest wait of all attempts of a switchover, and begins anew with the next switchover', async () => {
+    await started();
+    const waitsIn = async (id: string, attempt: number, longestWait: number): Promise<number> => {
+      requests.put(request({ id, attempt }));
+      await acknowledged(id);
+      const database = (await bouncer.databases(stop.signal))[0]?.name ?? '';
+      bouncer.waiting = [
+        { database, user: 'app', servers: 0, poolMode: undefined, clientsWaiting: 1, longestWait },
+      ];
+      requests.put(request({ id, attempt, phase: 'abort' }));
+      await eventually(() => !bouncer.paused);
+      bouncer.waiting = [];
+      await eventually(() => state()?.waits?.request === id && state()?.waits?.attempt === attempt);
+      return state()?.waits?.longest ?? 0;
+    };
+    const longest = await waitsIn('a', 1, 60_000);
+    assert.ok(longest >= 60_000);
+    assert.equal(await waitsIn('a', 2, 10), longest);
+    assert.ok((await waitsIn('b', 1, 10)) < 60_000);
+  });
+
   it('pauses, publishes that it is paused, and resumes after the new route is verified', async () => {
     await started();
     requests.put(request());

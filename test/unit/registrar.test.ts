@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { HoldState } from '../../src/domain/hold.js';
-import type { ProxyPause, ProxyState } from '../../src/domain/switchover.js';
+import type { ProxyPause, ProxyState, ProxyWaits } from '../../src/domain/switchover.js';
 import type { PauseStatus } from '../../src/pgbouncer/pausing/pause-manager.js';
 import type { RouteState, VerifiedRoute } from '../../src/proxy/route-applier.js';
 import { Registrar } from '../../src/proxy/registrar.js';
@@ -44,7 +44,7 @@ describe('the registration of a proxy', () => {
       },
       identity: { id: 'app01', host: 'app01', instance: 'one', version: '1' },
       routes: { states, verified },
-      requests: { pause, ready: Promise.resolve() },
+      requests: { pause, waits: new Latest<ProxyWaits | undefined>(undefined), ready: Promise.resolve() },
       pauses: { status },
       hold: new Latest<HoldState>({ kind: 'none' }),
       bouncers: [bouncer],

@@ -7,6 +7,8 @@ import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { notice, overridable } from './finding.js';
 
 export interface BlockerOptions {
+  /** How long pgcm waits for long transactions to end before it pauses the clients. */
+  readonly quietTimeout: Milliseconds;
   readonly pauseTimeout: Milliseconds;
   /**
    * Before it pauses the clients, pgcm terminates transactions that are at least this old. If this option is undefined,
@@ -65,9 +67,10 @@ function withoutRole(
 
 const MEGABYTE = 1_024 ** 2;
 
+/** A transaction that is older than the time that pgcm would wait for it is not expected to end, and needs --force. */
 export function blockersAmong(
   transactions: readonly OpenTransaction[],
-  { pauseTimeout, terminateBlockers }: BlockerOptions,
+  { quietTimeout, pauseTimeout, terminateBlockers }: BlockerOptions,
   node: string,
 ): readonly Finding[] {
   return transactions.flatMap((transaction) => {
@@ -78,6 +81,9 @@ export function blockersAmong(
     }
     const idle = state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, pauseTimeout);
     if (!idle && age < pauseTimeout) return [];
+    if (age < Math.max(quietTimeout, pauseTimeout)) {
+      return [notice('blocker', node, `${what}: the switchover will wait for this transaction`, '')];
+    }
     const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(pauseTimeout)})`;
     const wayOut = `wait until the transaction ends, or end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
     return [overridable('blocker', node, text, wayOut)];

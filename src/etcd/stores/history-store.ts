@@ -4,7 +4,19 @@ import type { HistoryFeed, HistoryListing, HistoryUpdate, HistoryStore } from '.
 import type { SwitchoverReport } from '../../domain/switchover.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
-import { choice, count, date, duration, flag, id, list, object, RecordReader, text } from './json-record.js';
+import {
+  choice,
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  list,
+  object,
+  RecordReader,
+  sparse,
+  text,
+} from './json-record.js';
 import { StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
@@ -35,35 +47,43 @@ const member = object({
 export const switchoverReport = new StoredRecord(
   'switchover report',
   1_400_000,
-  object({
-    id: id('The id of the switchover.'),
-    host: text(256, 'The host on which pgcm failover ran.'),
-    pid: count('The process id of pgcm failover.'),
-    started_at: date('When the switchover began.'),
-    elapsed_ms: duration('How long the switchover took.'),
-    outcome: text(64, 'The result in one word.'),
-    status: exitStatus('The exit status of pgcm failover.'),
-    message: text(8_000, 'The result, and the state of the cluster afterwards.'),
-    from: member.optional().meta({ description: 'The primary at the start. Omitted if unknown.' }),
-    to: member.optional().meta({ description: 'The new primary. Omitted if unknown.' }),
-    steps: list(
-      object({
-        name: text(64, 'The name of the step, as in the log.'),
-        ms: duration('How long the step took.'),
-        error: text(2_000, 'Why the step failed. Empty if it succeeded.'),
-      }),
-      100,
-      'Every step that was started, in order.',
-    ),
-    findings: list(finding, 200, 'What the checks found.'),
-    forced: flag('Whether the switchover was started with --force.').default(false),
-    pause_ms: duration(
-      'The time from the start of the pause until all clients were resumed, or 0 if there was no pause.',
-    ),
-    longest_wait_ms: duration(
-      'The longest wait of a client, as PgBouncer saw it. Omitted if unknown.',
-    ).optional(),
-  }),
+  sparse(
+    object({
+      id: id('The id of the switchover.'),
+      host: text(256, 'The host on which pgcm failover ran.'),
+      pid: count('The process id of pgcm failover.'),
+      started_at: date('When the switchover began.'),
+      elapsed_ms: duration('How long the switchover took.'),
+      outcome: text(64, 'The result in one word.'),
+      status: exitStatus('The exit status of pgcm failover.'),
+      message: text(8_000, 'The result, and the state of the cluster afterwards.'),
+      from: member.optional().meta({ description: 'The primary at the start. Omitted if unknown.' }),
+      to: member.optional().meta({ description: 'The new primary. Omitted if unknown.' }),
+      steps: list(
+        object({
+          name: text(64, 'The name of the step, as in the log.'),
+          ms: duration('How long the step took.'),
+          error: text(2_000, 'Why the step failed. Empty if it succeeded.'),
+        }),
+        100,
+        'Every step that was started, in order.',
+      ),
+      findings: list(finding, 200, 'What the checks found.'),
+      forced: flag('Whether the switchover was started with --force.').default(false),
+      pause_ms: duration(
+        'The time from the start of the last pause until all clients were resumed, or 0 if there was no pause.',
+      ),
+      earlier_pauses_ms: list(
+        duration('the length of a pause'),
+        100,
+        'The pauses before the last one, which pgcm gave up because transactions stayed open. Omitted if there were none.',
+      ).optional(),
+      longest_wait_ms: duration(
+        'The longest wait of a client in any of the pauses, as PgBouncer saw it. Omitted if unknown.',
+      ).optional(),
+    }),
+    'earlierPauses',
+  ),
 );
 
 /**

@@ -9,7 +9,7 @@ import type { Etcd } from '../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../client/guarded-key.js';
 import type { Compare } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { choice, duration, id, object, revision } from './json-record.js';
+import { choice, count, duration, id, object, revision, sparse } from './json-record.js';
 import { refuseNewer, StoredRecord } from './stored-record.js';
 import { keys } from './keys.js';
 import { lockLostError } from './lock-key.js';
@@ -18,26 +18,33 @@ import { EtcdHeldLock } from './lock.js';
 export const pauseRequest = new StoredRecord(
   'pause request',
   4_096,
-  object({
-    id: id('The id of the switchover.'),
-    phase: choice(
-      ['pause', 'release', 'abort'],
-      'In phase `pause`, clients wait. ' +
-        'In phase `release`, they continue once PgBouncer uses the new route (see the field `release`) or a later one. ' +
-        'In phase `abort`, they continue without waiting for a new route.',
-    ),
-    release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
-    next: revision(
-      'An etcd revision that ends the pause early. Clients continue as soon as PgBouncer uses a route with at least ' +
-        'this revision. Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
-    ).optional(),
-    duration_ms: z.union([z.literal('never'), duration('')]).meta({
-      description:
-        'The maximum length of the pause. Each proxy starts counting when it first sees a request from this switchover. ' +
-        'The value `never` means no limit.',
+  sparse(
+    object({
+      id: id('The id of the switchover.'),
+      phase: choice(
+        ['pause', 'release', 'abort'],
+        'In phase `pause`, clients wait. ' +
+          'In phase `release`, they continue once PgBouncer uses the new route (see the field `release`) or a later one. ' +
+          'In phase `abort`, they continue without waiting for a new route.',
+      ),
+      release: revision('The etcd revision of the new route. Set only in the `release` phase.').optional(),
+      next: revision(
+        'An etcd revision that ends the pause early. Clients continue as soon as PgBouncer uses a route with at least ' +
+          'this revision. Set only in the `pause` phase. If this field is omitted, clients wait for the `release` phase.',
+      ).optional(),
+      duration_ms: z.union([z.literal('never'), duration('')]).meta({
+        description:
+          'The maximum length of the pause. Each proxy starts counting when it first sees this attempt of this switchover. ' +
+          'The value `never` means no limit.',
+      }),
+      timeout_ms: duration('How long PgBouncer may wait for open transactions to end.'),
+      attempt: count(
+        'Counts the attempts of this switchover to pause the clients, from 1. A higher number begins a new pause. ' +
+          'Older versions of pgcm make one attempt, and do not write this field.',
+      ).optional(),
     }),
-    timeout_ms: duration('How long PgBouncer may wait for open transactions to end.'),
-  }).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
+    'attempt',
+  ).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
     path: ['release'],
     error: 'is required in phase release, and is not allowed in other phases',
   }),

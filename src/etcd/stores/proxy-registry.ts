@@ -12,12 +12,27 @@ import { isDenied } from '../client/failure.js';
 import type { KeyValue } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { count, date, duration, id, ID, list, object, RecordReader, revision, text } from './json-record.js';
+import {
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  ID,
+  list,
+  object,
+  RecordReader,
+  revision,
+  sparse,
+  text,
+} from './json-record.js';
 import { refuseNewer, StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
 const kind = <const K extends string>(value: K, description: string): z.ZodLiteral<K> =>
   z.literal(value).meta({ description });
+
+const attempt = count('The `attempt` of the pause request, if it has one.').optional();
 
 const pause = z
   .discriminatedUnion('kind', [
@@ -25,11 +40,14 @@ const pause = z
     z.object({
       kind: kind('paused', 'This proxy has paused all databases that point to the primary.'),
       request: id('The id of the switchover.'),
+      attempt,
     }),
     z.object({
       kind: kind('failed', 'The pause failed, so the clients are not paused.'),
       request: id('The id of the switchover.'),
       error: text(1_000, 'Why the pause failed.'),
+      attempt,
+      busy: flag('True if PAUSE timed out, so that another attempt may succeed.').optional(),
     }),
   ])
   .meta({ description: 'Whether clients are paused for a switchover.' });
@@ -55,46 +73,64 @@ const hold = z
 export const proxyState = new StoredRecord(
   'proxy state',
   1_000_000,
-  object({
-    id: id('The proxy-id. It stays the same after a restart.'),
-    host: text(256, 'The name of the host.'),
-    instance: id('A new id for every start of the proxy.'),
-    version: text(64, 'The version of pgcm.'),
-    route: object({
-      address: text(64, 'The address of the primary.'),
-      revision: revision('The revision of the route in etcd.'),
-      applied_at: date('The time at which the proxy verified that all its PgBouncers point to this address.'),
-    })
-      .optional()
-      .meta({
-        description:
-          'The route that all PgBouncers of this proxy use. Absent until the proxy has applied a route.',
-      }),
-    pause,
-    hold,
-    clients_waiting: count('How many clients were waiting when this record was written.'),
-    longest_wait_ms: duration('The longest wait of a client during the last pause.'),
-    bouncers: list(
-      object({
-        name: text(
-          256,
-          'The socket of the admin console. Log messages use it as the name of this PgBouncer.',
+  sparse(
+    object({
+      id: id('The proxy-id. It stays the same after a restart.'),
+      host: text(256, 'The name of the host.'),
+      instance: id('A new id for every start of the proxy.'),
+      version: text(64, 'The version of pgcm.'),
+      route: object({
+        address: text(64, 'The address of the primary.'),
+        revision: revision('The revision of the route in etcd.'),
+        applied_at: date(
+          'The time at which the proxy verified that all its PgBouncers point to this address.',
         ),
-        error: text(1_000, 'Why the admin console does not answer. Empty if it answers.'),
-        session_pooled: list(
-          text(128, 'a database'),
-          50,
-          'The databases that point to the primary and use session pooling. A pause waits until the clients of these databases disconnect.',
-        ),
-        query_wait_timeout_ms: duration(
-          'The query_wait_timeout of this PgBouncer (0 means no limit). Absent if the value is unknown.',
-        ).optional(),
-      }),
-      32,
-      'The PgBouncers of this proxy.',
-    ),
-    error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
-  }),
+      })
+        .optional()
+        .meta({
+          description:
+            'The route that all PgBouncers of this proxy use. Absent until the proxy has applied a route.',
+        }),
+      pause,
+      hold,
+      clients_waiting: count('How many clients were waiting when this record was written.'),
+      longest_wait_ms: duration('The longest wait of a client during the last pause.'),
+      repeats_pauses: flag(
+        'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
+      ).optional(),
+      waits: object({
+        request: id('The id of the switchover.'),
+        attempt: count('Its last attempt to pause the clients.'),
+        longest_ms: duration('The longest wait of a client in any of the attempts.'),
+      })
+        .optional()
+        .meta({
+          description: 'The waits in the last switchover. Written once the paused clients have been served.',
+        }),
+      bouncers: list(
+        object({
+          name: text(
+            256,
+            'The socket of the admin console. Log messages use it as the name of this PgBouncer.',
+          ),
+          error: text(1_000, 'Why the admin console does not answer. Empty if it answers.'),
+          session_pooled: list(
+            text(128, 'a database'),
+            50,
+            'The databases that point to the primary and use session pooling. A pause waits until the clients of these databases disconnect.',
+          ),
+          query_wait_timeout_ms: duration(
+            'The query_wait_timeout of this PgBouncer (0 means no limit). Absent if the value is unknown.',
+          ).optional(),
+        }),
+        32,
+        'The PgBouncers of this proxy.',
+      ),
+      error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
+    }),
+    'repeatsPauses',
+    'waits',
+  ),
 );
 
 export const seenProxy = new StoredRecord(

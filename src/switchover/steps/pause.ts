@@ -1,22 +1,23 @@
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { OpenTransaction } from '../../domain/inspection.js';
-import type { NodeApi } from '../../domain/node-api.js';
-import type { Route } from '../../domain/route.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { blockingFindings } from '../../checks/findings/all.js';
-import { blockersAmong, describeTransaction } from '../../checks/findings/transactions.js';
-import { topologyOf, valueOf } from '../../checks/observe.js';
+import { valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
-import { manyListeners, runWithDeadline } from '../../util/deadline.js';
+import { abortError, manyListeners, runWithDeadline, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import { untilProxiesPaused } from '../acknowledgements.js';
-import { planOf, type Pausing, type SwitchoverContext } from '../context.js';
-import { inspectionTimeout, requireNone } from '../examine.js';
-import { all, apiOf, retryRequest, mandateOf, secondsSince } from '../nodes.js';
+import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
+import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
+import { all } from '../nodes.js';
+import { pauseAll, pauseNode, prepare } from '../pausing/attempt.js';
+import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
+import { QuietMoments } from '../pausing/quiet-moment.js';
 import type { Step } from '../pipeline.js';
 import { Watched } from '../watched.js';
+import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
+
+/** How long the first attempt waits for open transactions. A failed attempt then costs about as much as a switchover. */
+const FIRST_ATTEMPT: Milliseconds = 300;
 
 /**
  * Extra time on top of pause-timeout. A node gives up pausing its clients after pause-timeout, and then needs a moment
@@ -30,6 +31,9 @@ const GRACE: Milliseconds = 2_000;
  * This step writes a pause request to etcd. Each proxy that is registered in etcd sees the request, and pauses its
  * PgBouncers. On a node without a proxy, this step calls the failover API of `pgcm supervise`, which then pauses the
  * PgBouncers.
+ *
+ * One long transaction would make all other clients wait. So the step waits for a quiet moment, and begins with a short
+ * attempt. With --force, it makes one attempt of full length at once.
  */
 export const pause: Step<SwitchoverContext> = {
   name: 'pause',
@@ -40,7 +44,11 @@ export const pause: Step<SwitchoverContext> = {
     const ids = proxies.map(({ id }) => id).join(', ');
     const ended = age === undefined ? '' : `end transactions older than ${formatDuration(age)}; `;
     const limit = expiry === 'never' ? 'with no time limit' : `for at most ${formatDuration(expiry)}`;
-    return `${ended}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}`;
+    const quiet =
+      options.force || options.quietTimeout === 0
+        ? ''
+        : `wait at most ${formatDuration(options.quietTimeout)} for a quiet moment; `;
+    return `${ended}${quiet}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}`;
   },
   async run(context, signal) {
     const { routes, proxies, options } = context;
@@ -49,156 +57,75 @@ export const pause: Step<SwitchoverContext> = {
       proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
       route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
     };
-    await removeBlockers(context, signal);
-    const pausing = await prepare(context, signal);
-    context.pausing = pausing;
-    await runWithDeadline('pause', options.pauseTimeout + GRACE, signal, (on) =>
-      pauseAll(context, pausing, on),
-    );
+    const moments = new QuietMoments(context, (on) => checkpoint.run(context, on));
+    for (let wanted = FIRST_ATTEMPT; ; wanted *= 2) {
+      if (!options.force) await moments.next(signal);
+      else if (options.terminateBlockers !== undefined) await remainingTransactions(context, signal);
+      if ((await attempt(context, wanted, signal)) === 'paused') return;
+      // Let the clients catch up. Also, right after a pause all transactions are young, so every moment looks quiet.
+      if ((await sleep(wanted, signal)) === 'aborted')
+        throw abortError(signal, 'waiting for the next attempt');
+    }
   },
   undo: release,
 };
 
 /**
- * Looks for transactions that would delay the pause. An earlier step has already looked for them, but new ones may have
- * begun during the `checkpoint` step. With --terminate-blockers, pgcm also terminates old transactions.
- * @throws PgcmError `refused` if a blocking transaction is still open and --force is not set
+ * Tries once to pause all clients. If transactions stay open, resumes the clients.
+ * @throws PgcmError that names the open transactions, if no longer attempt is possible
  */
-async function removeBlockers(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
-  const { options } = context;
-  if (options.force && options.terminateBlockers === undefined) return;
-  const { primary } = planOf(context);
-  let transactions = await transactionsOn(context, signal);
-  if (await terminate(context, transactions, signal)) transactions = await transactionsOn(context, signal);
-  const left = blockersAmong(transactions, { ...options, terminateBlockers: undefined }, primary);
-  requireNone(blockingFindings(left, options));
-}
-
-async function transactionsOn(
+async function attempt(
   context: SwitchoverContext,
+  wanted: Milliseconds,
   signal: AbortSignal,
-): Promise<readonly OpenTransaction[]> {
-  const timeout = inspectionTimeout(context.options);
-  const api = apiOf(context, planOf(context).primary);
-  const { postgres } = await runWithDeadline('looking for open transactions', 2 * timeout, signal, (on) =>
-    retryRequest(on, () => api.inspect(timeout, on)),
-  );
-  return postgres?.transactions ?? [];
-}
-
-/** @returns whether any transaction was terminated */
-async function terminate(
-  context: SwitchoverContext,
-  transactions: readonly OpenTransaction[],
-  signal: AbortSignal,
-): Promise<boolean> {
+): Promise<'paused' | 'resumed'> {
   const { options, log } = context;
-  const { terminateBlockers: olderThan = Infinity, healthCheckTimeout } = options;
-  const { primary: node } = planOf(context);
-  const old = transactions.filter(({ age }) => age >= olderThan);
-  if (old.length === 0) return false;
-  for (const transaction of old) {
-    log.warn(events.blockersTerminate, { node, pid: transaction.pid }, describeTransaction(transaction));
-  }
-  const mandate = mandateOf(context);
-  const ended = await apiOf(context, node).terminate({ olderThan }, mandate, healthCheckTimeout, signal);
-  for (const { pid, user, age } of ended) {
-    const fields = { node, pid, user, age: formatDuration(Math.round(age)) };
-    log.warn(events.blockersTerminate, fields, 'ended a transaction that would have delayed the pause');
-  }
-  return ended.length > 0;
-}
-
-/**
- * Reads the current route, and decides whether to pause each PgBouncer through its proxy or through the failover API.
- */
-async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise<Pausing> {
-  const { options, facts, watched } = context;
-  if (watched === undefined) throw new PgcmError('internal', 'the keys in etcd are not watched');
-  const [listing, from] = await Promise.all([
-    watched.proxies.first(options.etcdTimeout, signal),
-    publishedRoute(context, signal),
-  ]);
-  const { exempt } = planOf(context);
-  const ids = new Set(listing.proxies.map(({ id }) => id));
-  const byRpc = (facts?.nodes ?? []).filter(({ name, inspection }) => {
-    const { proxy = '', bouncers = [] } = valueOf(inspection) ?? {};
-    return bouncers.length > 0 && !ids.has(proxy) && !exempt.has(name);
-  });
-  return {
-    since: monotonic(),
-    from,
-    byRpc: byRpc.map(({ api }) => api),
-    proxies: new Set([...ids].filter((id) => !exempt.has(id))),
-    until: undefined,
-  };
-}
-
-/** @throws PgcmError `refused` if etcd has no valid address of the primary */
-async function publishedRoute(
-  { watched, routes, options }: SwitchoverContext,
-  signal: AbortSignal,
-): Promise<Route> {
-  const reading = await watched?.route.first(options.etcdTimeout, signal);
-  if (reading?.kind === 'route') return reading.route;
-  const found = reading?.kind === 'bad' ? reading.why : 'the key does not exist';
-  throw new PgcmError(
-    'refused',
-    `etcd has no address of the primary under ${routes.key} (${found}): check that pgcm supervise runs; its log shows the reason`,
-  );
-}
-
-async function pauseAll(context: SwitchoverContext, pausing: Pausing, signal: AbortSignal): Promise<void> {
-  context.log.info(
-    events.clientsPause,
-    { proxies: pausing.proxies.size, endpoints: pausing.byRpc.map(({ endpoint }) => endpoint) },
-    'asking all PgBouncers to pause their clients',
-  );
-  // The first failure cancels the other pause calls. The step has failed anyway, so waiting for them would only keep
-  // clients paused for longer.
-  const stop = new AbortController();
-  const on = manyListeners(AbortSignal.any([signal, stop.signal]));
-  const startedAt = monotonic();
-  const works = [
-    pauseProxies(context, on),
-    ...pausing.byRpc.map(async (api) => {
-      await pauseNode(context, api, context.options.pauseExpiry, on);
-      const fields = { endpoint: api.endpoint, elapsed: secondsSince(startedAt) };
-      context.log.info(events.clientsPause, fields);
-    }),
-  ];
+  const pausing = await prepare(context, signal);
+  context.pausing = pausing;
+  // Leave out an attempt that is almost as long as the last one.
+  const isLast = !mayRepeat(context) || wanted * 1.5 > options.pauseTimeout;
+  const limit = isLast ? options.pauseTimeout : wanted;
   try {
-    await Promise.all(works);
+    await runWithDeadline('pause', options.pauseTimeout + GRACE, signal, (on) =>
+      pauseAll(context, pausing, limit, on),
+    );
+    return 'paused';
   } catch (error) {
-    stop.abort(error);
-    // Wait for all pause calls to return. Otherwise a late call could pause a PgBouncer after the undo has resumed it.
-    await Promise.allSettled(works);
-    throw error;
+    if (!(error instanceof StillBusy) || !(await resume(context))) throw error;
+    if (isLast || !mayRepeat(context)) {
+      const attempts = attemptOf(context) > 1 ? ` (the last of ${attemptOf(context)} attempts)` : '';
+      const blockers = await nameBlockers(context, limit, signal);
+      throw new PgcmError('timed-out', `${error.message}${attempts}; ${blockers}; ${WAY_OUT}`);
+    }
+    log.info(
+      events.pauseRetry,
+      { attempt: attemptOf(context), limit: formatDuration(limit), error: error.message },
+      'transactions stayed open, so the clients continue; pgcm will try again, and wait longer',
+    );
+    return 'resumed';
   }
 }
 
-async function pauseProxies(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
-  const { requests, holder, options, held, log } = context;
-  if (held === undefined) throw new PgcmError('internal', 'a pause needs the lock');
-  const startedAt = monotonic();
-  const { pauseExpiry: duration, pauseTimeout: timeout } = options;
-  const isProven = context.facts !== undefined && topologyOf(context.facts)?.provenRoutes === true;
-  const next = isProven ? context.pausing && context.pausing.from.revision + 1n : undefined;
-  const request = { id: holder.id, phase: 'pause', release: undefined, next, duration, timeout } as const;
-  await retryRequest(signal, () => requests.write(request, held, signal));
-  const paused = await untilProxiesPaused(context, signal);
-  log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
+/** A proxy of an older version pauses only once for each switchover. */
+function mayRepeat({ options, watched }: SwitchoverContext): boolean {
+  const proxies = watched?.proxies.newest?.proxies ?? [];
+  return !options.force && proxies.every(({ repeatsPauses }) => repeatsPauses === true);
 }
 
-/** Pauses the PgBouncers of a node that has no proxy. Returns almost immediately if they are already paused. */
-async function pauseNode(
-  context: SwitchoverContext,
-  api: NodeApi,
-  expiry: Milliseconds | 'never',
-  signal: AbortSignal,
-): Promise<void> {
-  const order = { timeout: context.options.pauseTimeout, expiry };
-  await retryRequest(signal, () => api.pause(order, mandateOf(context), signal));
+/** @returns false if some clients may still be paused. The undo of the step then tries again, and reports why. */
+async function resume(context: SwitchoverContext): Promise<boolean> {
+  const { pausing } = context;
+  // `release` gets its own copy of the context, because it may still be running after its timeout.
+  const own = { ...context };
+  try {
+    await runWithDeadline(release.name, release.timeout(own), new AbortController().signal, (on) =>
+      release.run(own, on),
+    );
+  } catch {
+    return false;
+  }
+  context.pausing = pausing && { ...pausing, until: monotonic() };
+  return true;
 }
 
 /**
@@ -221,7 +148,11 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   // A node without a proxy does not report whether its clients are still paused. So pgcm pauses them again.
   if (pausing.byRpc.length > 0) {
     await runWithDeadline('pausing again', options.pauseTimeout + GRACE, signal, (on) =>
-      all(pausing.byRpc.map((api) => pauseNode(context, api, left, manyListeners(on)))),
+      all(
+        pausing.byRpc.map((api) =>
+          pauseNode(context, api, { timeout: options.pauseTimeout, expiry: left }, manyListeners(on)),
+        ),
+      ),
     );
     timeLeft(pausing.since, options.pauseExpiry);
   }
@@ -240,11 +171,9 @@ function timeLeft(since: Milliseconds, expiry: Milliseconds | 'never'): Millisec
   );
 }
 
-function requireProxiesPaused({ watched, holder }: SwitchoverContext, pausing: Pausing): void {
-  const listed = watched?.proxies.newest?.proxies ?? [];
-  const waiting = new Set(
-    listed.filter(({ pause }) => pause.kind === 'paused' && pause.request === holder.id).map(({ id }) => id),
-  );
+function requireProxiesPaused(context: SwitchoverContext, pausing: Pausing): void {
+  const listed = context.watched?.proxies.newest?.proxies ?? [];
+  const waiting = new Set(listed.filter((proxy) => hasPausedNow(proxy, context)).map(({ id }) => id));
   // If a proxy is no longer registered in etcd, assume that its clients are not paused. Such a proxy has probably
   // stopped, and a proxy resumes its clients when it stops.
   const running = [...pausing.proxies].filter((id) => !waiting.has(id));

@@ -9,7 +9,7 @@ import { addressOf, labelOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
 import { manyListeners, runWithDeadline } from '../../util/deadline.js';
 import { untilProxiesRun } from '../acknowledgements.js';
-import type { Pausing, SwitchoverContext } from '../context.js';
+import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { all, retryRequest, mandateOf, secondsSince } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
 import { unmigrate } from './unmigrate.js';
@@ -31,7 +31,8 @@ export const release: Undo<SwitchoverContext> = {
   async run(context, outer) {
     const signal = manyListeners(outer);
     const { pausing } = context;
-    if (pausing === undefined) return;
+    // Between two attempts to pause, the clients have already been resumed.
+    if (pausing === undefined || pausing.until !== undefined) return;
     try {
       const route = await routeForClients(context, pausing, signal);
       context.log.info(
@@ -154,6 +155,7 @@ async function releaseProxies(
     next: undefined,
     duration: options.pauseExpiry,
     timeout: options.pauseTimeout,
+    attempt: attemptOf(context),
   };
   await retryRequest(signal, () => requests.write(request, held, signal));
   await untilProxiesRun(context, request.release, signal);

@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { after, before, describe, it } from 'node:test';
+import { eventually } from '../support/eventually.js';
+import { Cluster } from './cluster.js';
+import { FailoverRun } from './failover-run.js';
+import { Session } from './session.js';
+
+export const onlyInFullRun = 'it waits for long transactions; unit and contract tests cover the same rules';
+
+describe('a switchover with default flags while long transactions run', () => {
+  let cluster: Cluster;
+  before(async () => {
+    cluster = await Cluster.shared('t-pausing');
+  });
+  after(() => cluster.down());
+
+  /** Runs `sql` again and again. The returned function stops that, and returns the longest time that psql measured. */
+  async function repeat(sql: string): Promise<() => Promise<number>> {
+    const url = 'host=app01 port=6432 dbname=app user=app connect_timeout=10';
+    const psql = await cluster.playground.spawn('client01', ['psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', url]);
+    const closed = once(psql, 'close');
+    const send = (): void => void (psql.stdin?.writable && psql.stdin.write(`${sql};\n\\echo done\n`));
+    let output = '';
+    psql.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
+      output += chunk;
+      if (output.endsWith('done\n')) setTimeout(send, 5);
+    });
+    psql.stdin?.write('\\timing on\n');
+    send();
+    await eventually(() => output.includes('done'));
+    return async () => {
+      psql.stdin?.end();
+      assert.deepEqual(await closed, [0, null], 'the client got an error');
+      return Math.max(...[...output.matchAll(/^Time: ([\d.]+) ms/gm)].map(([, ms]) => Number(ms)));
+    };
+  }
+
+  /** Moves the primary, and compares the reported wait with the clock of a client that sends short queries. */
+  async function switchover(say: (text: string) => void): Promise<FailoverRun> {
+    const stop = await repeat('select 1');
+    const run = await FailoverRun.start(cluster.playground, 'client01');
+    const status = await run.status();
+    const real = await stop();
+    assert.equal(status, 0, run.text);
+    const reported = Number(run.lines.find(({ event }) => event === 'failover.end')?.['longest_wait_ms']);
+    const retries = run.lines.filter(({ event }) => event === 'pause.retry').length;
+    const text = `the client waited ${real} ms, pgcm reported ${reported} ms, after ${retries} failed attempts`;
+    say(text);
+    // The client's clock also counts the query itself, which is slow on a new server connection.
+    assert.ok(reported >= real / 2 && reported <= real + 200, text);
+    return run;
+  }
+
+  it('reports the wait that a client really had', async (t) => {
+    await switchover((text) => t.diagnostic(text));
+    await cluster.heal();
+  });
+
+  it('lets a report of 10 s finish before it pauses the other clients', async (t) => {
+    const report = await Session.open(cluster.playground, 'app01');
+    await report.query('select 1');
+    const finished = report.query("select 'finished' from pg_sleep(10)");
+    const run = await switchover((text) => t.diagnostic(text));
+    assert.equal(await finished, 'finished');
+    report.close();
+    assert.ok(
+      run.lines.some(({ event }) => event === 'blockers.waiting'),
+      run.text,
+    );
+    await cluster.heal();
+  });
+
+  it('succeeds in a steady stream of transactions of 1 to 2 s', async (t) => {
+    const stream = await Promise.all([1, 2, 3].map(() => repeat('select pg_sleep(1 + random())')));
+    try {
+      await switchover((text) => t.diagnostic(text));
+    } finally {
+      await Promise.all(stream.map((stop) => stop()));
+    }
+    await cluster.heal();
+  });
+});

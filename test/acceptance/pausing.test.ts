@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { after, before, describe, it } from 'node:test';
+import { after, before, describe, it, type TestContext } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 import { Session } from './session.js';
 
 export const onlyInFullRun = 'it waits for long transactions; unit and contract tests cover the same rules';
+export const needsMachineAlone = 'it takes the slowest query of a client for the one that waited in a pause';
 
 describe('a switchover with default flags while long transactions run', () => {
   let cluster: Cluster;
@@ -37,44 +38,43 @@ describe('a switchover with default flags while long transactions run', () => {
   }
 
   /** Moves the primary, and compares the reported wait with the clock of a client that sends short queries. */
-  async function switchover(say: (text: string) => void): Promise<FailoverRun> {
+  async function switchover(t: TestContext, meanwhile?: (run: FailoverRun) => Promise<void>): Promise<void> {
     const stop = await repeat('select 1');
     const run = await FailoverRun.start(cluster.playground, 'client01');
+    await meanwhile?.(run);
     const status = await run.status();
     const real = await stop();
     assert.equal(status, 0, run.text);
     const reported = Number(run.lines.find(({ event }) => event === 'failover.end')?.['longest_wait_ms']);
     const retries = run.lines.filter(({ event }) => event === 'pause.retry').length;
     const text = `the client waited ${real} ms, pgcm reported ${reported} ms, after ${retries} failed attempts`;
-    say(text);
+    t.diagnostic(text);
     // The client's clock also counts the query itself, which is slow on a new server connection.
     assert.ok(reported >= real / 2 && reported <= real + 200, text);
-    return run;
   }
 
   it('reports the wait that a client really had', async (t) => {
-    await switchover((text) => t.diagnostic(text));
+    await switchover(t);
     await cluster.heal();
   });
 
-  it('lets a report of 10 s finish before it pauses the other clients', async (t) => {
+  it('lets a report finish before it pauses the other clients', async (t) => {
     const report = await Session.open(cluster.playground, 'app01');
-    await report.query('select 1');
-    const finished = report.query("select 'finished' from pg_sleep(10)");
-    const run = await switchover((text) => t.diagnostic(text));
-    assert.equal(await finished, 'finished');
-    report.close();
-    assert.ok(
-      run.lines.some(({ event }) => event === 'blockers.waiting'),
-      run.text,
-    );
+    await report.query('begin; select 1');
+    await switchover(t, async (run) => {
+      await run.reached('blockers.waiting');
+      await report.query('select pg_sleep(6)');
+      assert.ok(!run.lines.some(({ event }) => event === 'clients.pgbouncer.pause'), run.text);
+      await report.query('commit');
+    }).finally(() => report.close());
+    assert.equal(report.errors, '');
     await cluster.heal();
   });
 
   it('succeeds in a steady stream of transactions of 1 to 2 s', async (t) => {
     const stream = await Promise.all([1, 2, 3].map(() => repeat('select pg_sleep(1 + random())')));
     try {
-      await switchover((text) => t.diagnostic(text));
+      await switchover(t);
     } finally {
       await Promise.all(stream.map((stop) => stop()));
     }

@@ -18,7 +18,7 @@ import type { VerifiedRoute } from './route-applier.js';
 
 export interface PauseRequestHandlerOptions {
   readonly requests: PauseRequests;
-  readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status' | 'longestWait'>;
+  readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status' | 'paused' | 'longestWait'>;
   readonly verified: Latest<VerifiedRoute | undefined>;
   /**
    * Checks whether the primary accepts writes. If `pgcm failover` dies during a switchover, the paused clients continue
@@ -189,7 +189,8 @@ export class PauseRequestHandler implements Service {
         { switchover: id, error },
         'pgcm could not pause the clients for this switchover',
       );
-      const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out');
+      // If the RESUME has failed too, PgBouncer hangs. Further attempts would only stall the clients of other proxies.
+      const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out') && !pauses.paused;
       this.pause.set({ kind: 'failed', ...answer, error, ...(isBusy ? { busy: true } : {}) });
     } finally {
       // If no pause has begun, `longestWait` still belongs to an earlier one.

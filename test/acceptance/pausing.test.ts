@@ -21,7 +21,9 @@ describe('a switchover with default flags while long transactions run', () => {
     const url = 'host=app01 port=6432 dbname=app user=app connect_timeout=10';
     const psql = await cluster.playground.spawn('client01', ['psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', url]);
     const closed = once(psql, 'close');
-    const send = (): void => void (psql.stdin?.writable && psql.stdin.write(`${sql};\n\\echo done\n`));
+    const send = (): void => {
+      if (psql.stdin?.writable) psql.stdin.write(`${sql};\n\\echo done\n`);
+    };
     let output = '';
     psql.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
       output += chunk;

@@ -132,6 +132,15 @@ describe('a proxy during a switchover', () => {
     await stays(() => !bouncer.paused, 50);
   });
 
+  it('does not invite another attempt if PgBouncer hangs', async () => {
+    await started();
+    bouncer.freeze();
+    requests.put(request({ attempt: 1, timeout: 20 }));
+    await eventually(() => state()?.pause.kind === 'failed');
+    bouncer.thaw();
+    assert.ok(!('busy' in (state()?.pause ?? {})));
+  });
+
   it('publishes the longest wait of all attempts of a switchover, and begins anew with the next switchover', async () => {
     await started();
     const waitsIn = async (id: string, attempt: number, longestWait: number): Promise<number> => {

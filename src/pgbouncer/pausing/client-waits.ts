@@ -72,7 +72,10 @@ export class ClientWaits {
 
   /** Runs `resume`. Then watches, in the background, the clients that had been waiting. */
   async around(bouncer: Bouncer, resume: () => Promise<void>): Promise<void> {
-    if (this.#isEnded) return await resume();
+    if (this.#isEnded) {
+      await resume();
+      return;
+    }
     // On a busy PgBouncer, an earlier sample has seen the oldest client, so the RESUME is not delayed.
     if (!this.#knowsOldest(bouncer)) await this.#sample(bouncer, TIMEOUT_BEFORE_RESUME);
     const last = this.#samples.get(bouncer);

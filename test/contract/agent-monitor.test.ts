@@ -90,7 +90,8 @@ describe('what Pacemaker learns about the members', () => {
     for (const { pid } of frozen) sendSignal(pid, 'SIGSTOP');
     try {
       const { said } = await pg03.becomes(OCF.generic, { probe_timeout: '1' });
-      assert.match(said, /PostgreSQL has not answered for 1 s/);
+      // Queries and logins both hang. The message names whichever began to wait first.
+      assert.match(said, /PostgreSQL has not answered (a new connection )?for 1 s/);
     } finally {
       for (const { pid } of frozen) sendSignal(pid, 'SIGCONT');
     }

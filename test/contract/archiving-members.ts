@@ -87,6 +87,13 @@ export class ArchivingMembers {
   async isIdle(one: ManagedMember): Promise<void> {
     await eventually(async () => readyOn(one).length === 0 && (await backlogOf(one)).files === 0, {
       limit: 40_000,
+    }).catch(async (error: unknown) => {
+      const left = JSON.stringify({
+        ready: readyOn(one),
+        spool: await backlogOf(one),
+        archive: this.archive.names(),
+      });
+      throw new Error(`${one.member.options.member} still has files to archive: ${left}`, { cause: error });
     });
   }
 

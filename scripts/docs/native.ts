@@ -28,6 +28,8 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
   needsRestart: () =>
     'it runs with a recovery target or with lower limits than the primary, or pgcm has not started it',
   isClaimed: () => 'a promotion has begun, and may still succeed',
+  isHandingOver: () => 'the target of a switchover waits for its shutdown',
+  isReserved: () => 'a switchover was requested in the last seconds',
   isRequested: () => 'a switchover to this member is requested',
 };
 

@@ -171,7 +171,8 @@ The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while m
 at which you ran \`pgcm maintenance on\`.
 
 The keys below \`/pgcm/cluster/changes/\` are written whenever maintenance mode or a request to move the primary changes.
-Only their revisions matter: they keep a delayed write from undoing a later one.
+Their revisions keep a delayed write from undoing a later one. The field \`withdrawn\` names the last switchover that has
+withdrawn its request, so that it cannot make another.
 
 ## Format versions
 

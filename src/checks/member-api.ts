@@ -46,6 +46,8 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
     unmigrate: (mandate, timeout, signal) => ask(signal, (api) => api.unmigrate(mandate, timeout, signal)),
     probe: (wait, timeout, signal) => ask(signal, (api) => api.probe(wait, timeout, signal)),
     checkpoint: (mandate, timeout, signal) => ask(signal, (api) => api.checkpoint(mandate, timeout, signal)),
+    prepareTarget: (order, mandate, signal) =>
+      ask(signal, (api) => api.prepareTarget(order, mandate, signal)),
     terminate: (order, mandate, timeout, signal) =>
       ask(signal, (api) => api.terminate(order, mandate, timeout, signal)),
     rejoin: (order, mandate, signal) => ask(signal, (api) => api.rejoin(order, mandate, signal)),

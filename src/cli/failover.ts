@@ -116,6 +116,8 @@ function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
     quietTimeout: config['quiet-timeout'],
+    catchUpTimeout: config['catch-up-timeout'],
+    handoverTimeout: config['handover-timeout'],
     pauseTimeout: config['pause-timeout'],
     // A pause-expiry of 0 means that the pause never expires. pgcm accepts 0 only if allow-endless-pause is set.
     pauseExpiry: expiry === 0 ? 'never' : expiry,

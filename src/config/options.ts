@@ -1,3 +1,4 @@
+import { DEFAULT_HANDOVER_TIMEOUT } from '../domain/mandate.js';
 import { managerNames } from '../cluster/registry.js';
 import {
   boolean,
@@ -997,13 +998,31 @@ export const options = {
       'Skips the two checkpoints before the pause. Then the old primary writes all dirty pages during its ' +
       'shutdown, while clients wait.',
   }),
+  'catch-up-timeout': option({
+    kind: duration(),
+    default: 30_000,
+    commands: ['failover'],
+    explain:
+      'Only in a native cluster: how long to wait until the target is synchronous and has replayed its WAL. ' +
+      'Clients are not paused meanwhile. After this time, pgcm gives up, and the primary stays where it is.',
+  }),
+  'handover-timeout': option({
+    kind: duration(),
+    default: DEFAULT_HANDOVER_TIMEOUT,
+    commands: ['failover'],
+    explain:
+      'Only in a native cluster: how long the clean shutdown of the old primary may take. Clients wait ' +
+      'meanwhile. After this time, pgcm stops the old primary immediately. That loses no commit, but members ' +
+      'may then need pg_rewind.',
+  }),
   'rejoin-timeout': option({
     kind: duration(),
     default: 60_000,
     commands: ['failover'],
     explain:
       'How long the old primary may take to become a streaming standby. This does not delay clients, ' +
-      'because they are already on the new primary.',
+      'because they are already on the new primary. In a native cluster, pgcm then waits just as long until a ' +
+      'standby may be promoted again.',
   }),
   'no-rejoin': option({
     kind: boolean(),
@@ -1018,8 +1037,8 @@ export const options = {
     default: '',
     commands: ['failover'],
     explain:
-      'The member to promote. Use the name that it has in the cluster manager. This member must have every ' +
-      'acknowledged commit. Defaults to the synchronous standby.',
+      'The member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
+      'any healthy standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
   }),
   'dry-run': option({
     kind: boolean(),

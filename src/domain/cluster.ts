@@ -54,6 +54,11 @@ export interface Topology {
    * continue as soon as the address is published.
    */
   readonly provenRoutes?: boolean | undefined;
+  /**
+   * If true, the primary shuts down cleanly before a planned promotion, and `NodeService.prepareTarget` can make any
+   * healthy standby the target.
+   */
+  readonly handsOver?: boolean | undefined;
   /** The cluster manager is expected to replace a lost primary within this time. */
   readonly replacedWithin?: Milliseconds | undefined;
 }
@@ -136,8 +141,9 @@ export interface ClusterManager {
    * Requests that `member` becomes the primary. Returns when the request is accepted, not when the move is done. The
    * request is stored in the cluster manager, not in this process. If nobody withdraws the request, it expires. It is
    * safe to retry the request, even from another host.
+   * @param handover how long the shutdown of the primary may take. See `Topology.handsOver`.
    */
-  switchover(member: string, id: string, signal: AbortSignal): Promise<void>;
+  switchover(member: string, id: string, signal: AbortSignal, handover?: Milliseconds): Promise<void>;
 
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests
@@ -186,6 +192,21 @@ export interface BuiltInManager {
 
   /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
   readonly couldTakeOver: (member: string) => boolean;
+
+  /** Present if the topology says `handsOver`. */
+  readonly handover?: HandoverControl | undefined;
+}
+
+/** The part that the old primary plays in a planned switchover. */
+export interface HandoverControl {
+  /** Waits until the standby has replayed nearly all WAL of this primary. @returns false if `limit` has passed */
+  untilReplayed(member: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
+
+  /** Whether this primary is being shut down for a switchover, so that its loss is no news. */
+  readonly isUnderWay: boolean;
+
+  /** Whether this member has shut down in time for that switchover, so that its WAL cannot have diverged. */
+  wasClean(switchover: string): boolean;
 }
 
 /**

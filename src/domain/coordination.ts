@@ -1,4 +1,5 @@
 import type { Address } from './address.js';
+import type { Milliseconds } from './time.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -67,6 +68,13 @@ export interface MoveRequest {
   readonly from: string;
   readonly timeline: number;
   readonly to: string;
+  /**
+   * How long the shutdown of `from` may take. If this field is present, `to` had all commits of `from` when the request
+   * was written. Version 0.1.0 omits it, and promotes `to` while `from` still runs.
+   */
+  readonly handover?: Milliseconds | undefined;
+  /** The etcd key of the failover lock under which the request was made. The request is void without this key. */
+  readonly lock?: string | undefined;
 }
 
 export interface Coordination {
@@ -96,8 +104,11 @@ export interface CoordinationStore {
   /** Removes a member from the list. @returns whether the member was on the list */
   unlist(name: string, signal: AbortSignal): Promise<boolean>;
 
-  /** Asks the member `move.to` to become the primary. This call is idempotent. A withdrawn request never comes back. */
-  requestMove(move: MoveRequest, signal: AbortSignal): Promise<void>;
+  /**
+   * Asks the member `move.to` to become the primary. This call is idempotent. A withdrawn request never comes back.
+   * @param ready the request is written only after this promise has resolved. Its preparation does not wait.
+   */
+  requestMove(move: Omit<MoveRequest, 'lock'>, signal: AbortSignal, ready?: Promise<void>): Promise<void>;
 
   /**
    * Deletes the request with this id, or all requests if `id` is undefined.

@@ -16,6 +16,8 @@ export interface Situation {
   readonly couldTakeOver: (name: string) => boolean;
   /** The entitled standbys that have been unable to take over for so long that a better one should replace them. */
   readonly replaceable: readonly string[];
+  /** The target of a switchover. If it streams, it is entitled before all others. */
+  readonly preferred?: string | undefined;
   /** How many standbys should be entitled. */
   readonly wanted: number;
   /**
@@ -54,12 +56,14 @@ export function planFor(situation: Situation): Plan {
   const entitled = standbysOf(record, self);
   const present = entitled.filter((name) => there.has(name));
   const others = candidates.filter((name) => !entitled.includes(name));
-  const chosen = [
+  const ranked = [
+    ...[...present, ...others].filter((name) => name === situation.preferred),
     ...present.filter((name) => !replaceable.includes(name)),
     ...others.filter((name) => couldTakeOver(name)),
     ...present.filter((name) => replaceable.includes(name)),
     ...others.filter((name) => !couldTakeOver(name)),
-  ].slice(0, wanted);
+  ];
+  const chosen = [...new Set(ranked)].slice(0, wanted);
   const removed = entitled.filter((name) => !chosen.includes(name));
   const added = chosen.filter((name) => !entitled.includes(name));
   const standbys = new Set(chosen);

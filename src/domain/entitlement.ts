@@ -1,3 +1,4 @@
+import type { MoveRequest } from './coordination.js';
 import { PgcmError } from './errors.js';
 import type { Revision } from './route.js';
 import type { Milliseconds } from './time.js';
@@ -102,7 +103,7 @@ export interface EntitlementStore {
 
   /**
    * Writes the record if it still has the expected revision. Pass 0n if no record is expected to exist.
-   * `request` is the id of a request to move the primary. If that request was withdrawn, the write is refused.
+   * `request` is a request to move the primary. If it was withdrawn, or has lost its lock, the write is refused.
    * Keeps the fields of the stored record that this build does not know.
    * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `unsupported` (the stored record has a
    * newer format). In all these cases, etcd will not apply the write later.
@@ -111,7 +112,7 @@ export interface EntitlementStore {
     record: Entitlement,
     expected: Revision,
     signal: AbortSignal,
-    request?: string,
+    request?: Pick<MoveRequest, 'id' | 'lock'>,
   ): Promise<EntitlementOutcome>;
 
   /**

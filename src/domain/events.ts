@@ -105,6 +105,7 @@ export const events = {
 
   nativeDecision: 'native.decision',
   nativePromoted: 'native.promoted',
+  nativeHandedOver: 'native.handed_over',
   nativeRepaired: 'native.repaired',
   nativeCopy: 'native.copy',
   nativeFrozen: 'native.frozen',

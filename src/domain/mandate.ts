@@ -1,4 +1,8 @@
 import type { Revision } from './route.js';
+import type { Milliseconds } from './time.js';
+
+/** The default of the option handover-timeout. It also applies to callers that send no such limit. */
+export const DEFAULT_HANDOVER_TIMEOUT: Milliseconds = 1_000;
 
 /**
  * Identifies the switchover that sends a request to `pgcm supervise`. Only the holder of the failover lock in etcd may
@@ -12,6 +16,8 @@ export interface Mandate {
   readonly lockRevision: Revision;
   /** The switchover was started with --no-rejoin: `pgcm supervise` must not start the old primary as a standby. */
   readonly noRejoin?: true;
+  /** The option handover-timeout. Absent if the command is too old to know it. */
+  readonly handover?: Milliseconds;
 }
 
 /**

@@ -51,16 +51,30 @@ export interface Terminated {
   readonly age: Milliseconds;
 }
 
+/** A request to get a standby ready to become the primary. */
+export interface TargetOrder {
+  readonly member: string;
+  readonly timeout: Milliseconds;
+}
+
+/** What a standby still lacked when the timeout of a `TargetOrder` had passed. */
+export type TargetState = 'ready' | 'not-synchronous' | 'replaying';
+
 /** A request to make an old primary a standby of the new primary. */
 export interface RejoinOrder {
   readonly primary: Located;
+  /** The standby counts as back only if it receives this timeline or a later one. */
+  readonly timeline?: number;
   /** How long to wait until the standby receives WAL. */
   readonly timeout: Milliseconds;
 }
 
 export type RejoinOutcome =
-  /** The old primary is a standby now, and receives WAL. `already` is true if it was a standby before the request. */
-  | { readonly kind: 'streaming'; readonly already: boolean }
+  /**
+   * The old primary is a standby now, and receives WAL. `already` is true if it was a standby before the request.
+   * `wasClean` is set if it had shut down before the promotion. See `Topology.handsOver`.
+   */
+  | { readonly kind: 'streaming'; readonly already: boolean; readonly wasClean?: true }
   /** The old primary did not become a standby: its data may have diverged, or it still runs as a primary. */
   | { readonly kind: 'refused'; readonly why: string; readonly commands: readonly string[] };
 
@@ -100,6 +114,8 @@ export interface NodeService {
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;
   /** Runs CHECKPOINT on this node. */
   checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void>;
+  /** On the primary: makes a standby synchronous, and waits for its replay. See `Topology.handsOver`. */
+  prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
   /** Terminates backends with long transactions. */
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;
   /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
@@ -147,6 +163,8 @@ export interface NodeApi {
   /** Takes at most `wait` plus `timeout`. */
   probe(wait: Milliseconds, timeout: Milliseconds, signal: AbortSignal): Promise<Probe>;
   checkpoint(mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
+  /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
+  prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
   terminate(
     order: TerminateOrder,
     mandate: Mandate,

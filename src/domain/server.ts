@@ -1,5 +1,6 @@
 import type { Located } from './cluster.js';
 import { PgcmError } from './errors.js';
+import type { Milliseconds } from './time.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
@@ -169,10 +170,11 @@ export interface Server {
    * Promotes this running standby. The new primary uses exactly the given timeline ID. Commits block until pgcm removes
    * the barrier from synchronous_standby_names (see `ServerState`). Returns when the new primary has flushed WAL and
    * accepts a new connection. The standby itself need not accept connections.
+   * @param shutdown how long to wait for the old primary to shut down, so that its last WAL arrives first
    * @returns how far the new primary has flushed WAL
    * @throws LostWal if the new timeline begins before the end of the WAL that the standby had received
    */
-  promote(timeline: number, signal: AbortSignal): Promise<bigint>;
+  promote(timeline: number, signal: AbortSignal, shutdown?: Milliseconds): Promise<bigint>;
 
   /**
    * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which
@@ -189,4 +191,25 @@ export interface Server {
    * `primary`. If this member is the primary, pass undefined for `primary`.
    */
   keepSlots(members: readonly string[], primary: Upstream | undefined, signal: AbortSignal): Promise<void>;
+}
+
+/** What a planned switchover needs from the PostgreSQL of the old primary. `target` is the name of a standby. */
+export interface OldPrimary {
+  /**
+   * Waits until the target has replayed nearly all WAL. This member must be the primary.
+   * @returns false if `limit` has passed
+   */
+  untilReplayed(target: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
+
+  /**
+   * Makes one synchronous commit. The synchronous standbys then have all earlier commits, even asynchronous ones.
+   * @param primary where to commit, if this member is not the primary
+   */
+  drain(target: string, signal: AbortSignal, primary?: Upstream): Promise<void>;
+
+  /**
+   * Stops this primary: cleanly if that takes at most `limit`, and otherwise immediately.
+   * @returns whether the shutdown was clean
+   */
+  shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
 }

@@ -16,6 +16,7 @@ import {
   MEMBER,
   migrateResponse,
   parseMessage,
+  prepareTargetResponse,
   probeResponse,
   recordSeenResponse,
   rejoinResponse,
@@ -153,21 +154,27 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
     async checkpoint(mandate, timeout, signal) {
       await call('checkpoint', mandateMessage(mandate), anyMessage, timeout, signal);
     },
+    async prepareTarget({ member, timeout }, mandate, signal) {
+      const request = { member, timeout_ms: span(timeout), ...mandateMessage(mandate) };
+      return (await call('prepare_target', request, prepareTargetResponse, timeout + ANSWER_GRACE, signal))
+        .state;
+    },
     async terminate({ olderThan }, mandate, timeout, signal) {
       const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };
       const { backends } = await call('terminate', request, terminateResponse, timeout, signal);
       return backends.map(({ pid, user, age_ms: age }) => ({ pid, user, age }));
     },
-    async rejoin({ primary, timeout }, mandate, signal) {
+    async rejoin({ primary, timeout, timeline = 0 }, mandate, signal) {
       const request = {
         primary: primary.name,
         address: primary.address,
+        timeline,
         timeout_ms: span(timeout),
         ...mandateMessage(mandate),
       };
       const answer = await call('rejoin', request, rejoinResponse, timeout + ANSWER_GRACE, signal);
       return answer.streaming
-        ? { kind: 'streaming', already: answer.already }
+        ? { kind: 'streaming', already: answer.already, ...(answer.was_clean && { wasClean: true }) }
         : { kind: 'refused', why: answer.why, commands: answer.commands };
     },
   };

@@ -19,6 +19,7 @@ import {
   migrateRequest,
   parseMessage,
   pauseRequest,
+  prepareTargetRequest,
   probeRequest,
   rejoinRequest,
   resumeRequest,
@@ -164,6 +165,17 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
       await serviceWith(node, 'checkpoint', call).checkpoint(mandate, signal);
       return {};
     }),
+    prepare_target: unary(
+      'prepare_target',
+      prepareTargetRequest,
+      async ({ member, timeout_ms: timeout, mandate }, signal, call) => ({
+        state: await serviceWith(node, 'prepareTarget', call).prepareTarget(
+          { member, timeout },
+          mandate,
+          signal,
+        ),
+      }),
+    ),
     terminate: unary('terminate', terminateRequest, async ({ older_than_ms, mandate }, signal, call) => {
       const ended = await serviceWith(node, 'terminate', call).terminate(
         { olderThan: older_than_ms },
@@ -175,10 +187,11 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
     rejoin: unary(
       'rejoin',
       rejoinRequest,
-      async ({ primary, address, timeout_ms, mandate }, signal, call) => {
+      async ({ primary, address, timeout_ms, mandate, timeline }, signal, call) => {
         const order = {
           primary: { name: primary, address: parseAddress(address) },
           timeout: timeout_ms || DEFAULT_REJOIN_TIMEOUT,
+          ...(timeline > 0 && { timeline }),
         };
         return rejoinMessage(await serviceWith(node, 'rejoin', call).rejoin(order, mandate, signal));
       },
@@ -225,7 +238,13 @@ function healthMessage({ healthy, node, parts }: NodeHealth): object {
 
 function rejoinMessage(outcome: RejoinOutcome): object {
   return outcome.kind === 'streaming'
-    ? { streaming: true, already: outcome.already, why: '', commands: [] }
+    ? {
+        streaming: true,
+        already: outcome.already,
+        why: '',
+        commands: [],
+        was_clean: outcome.wasClean === true,
+      }
     : { streaming: false, already: false, why: outcome.why, commands: outcome.commands };
 }
 

@@ -40,20 +40,32 @@ const managerMessage = object({
   moves: many(name),
   async_targets: z.boolean(),
   proven_routes: z.boolean(),
+  hands_over: z.boolean(),
 });
 
 const manager = z.codec(managerMessage, z.custom<ManagerInspection>(), {
-  decode: ({ quorum, primaries, noPrimary, members, obstacles, moves, asyncTargets, provenRoutes }) => ({
+  decode: ({
+    quorum,
+    primaries,
+    noPrimary,
+    members,
+    obstacles,
+    moves,
+    asyncTargets,
+    provenRoutes,
+    handsOver,
+  }) => ({
     topology: {
       ...{ quorum, primary: primaryOf(primaries, noPrimary), members },
       ...(asyncTargets ? { asyncTargets } : {}),
       ...(provenRoutes ? { provenRoutes } : {}),
+      ...(handsOver ? { handsOver } : {}),
     },
     obstacles,
     moves,
   }),
   encode: ({
-    topology: { primary, asyncTargets = false, provenRoutes = false, ...topology },
+    topology: { primary, asyncTargets = false, provenRoutes = false, handsOver = false, ...topology },
     obstacles,
     moves,
   }) => ({
@@ -65,6 +77,7 @@ const manager = z.codec(managerMessage, z.custom<ManagerInspection>(), {
     moves,
     asyncTargets,
     provenRoutes,
+    handsOver,
   }),
 });
 

@@ -30,11 +30,16 @@ const mandate = z
     switchover,
     lock_revision: z.string().regex(/^[1-9]\d{0,18}$/),
     no_rejoin: z.boolean(),
+    handover_ms: z.number().int().min(0).max(86_400_000),
   })
   .nullable()
   .transform((sent): Mandate | undefined => {
     if (sent === null) return undefined;
-    const found = { switchover: sent.switchover, lockRevision: BigInt(sent.lock_revision) };
+    const found = {
+      switchover: sent.switchover,
+      lockRevision: BigInt(sent.lock_revision),
+      ...(sent.handover_ms > 0 && { handover: sent.handover_ms }),
+    };
     return sent.no_rejoin ? { ...found, noRejoin: true } : found;
   });
 
@@ -56,12 +61,18 @@ export const resumeRequest = z.object({ address: z.string().max(64), timeout_ms:
 export const migrateRequest = z.object({ member: name, mandate });
 export const unmigrateRequest = z.object({ mandate });
 export const checkpointRequest = z.object({ mandate: neededMandate });
+export const prepareTargetRequest = z.object({
+  member: name.min(1),
+  timeout_ms: spanMs,
+  mandate: neededMandate,
+});
 export const terminateRequest = z.object({ older_than_ms: spanMs, mandate: neededMandate });
 export const rejoinRequest = z.object({
   primary: name.min(1),
   address: z.string().max(64),
   timeout_ms: spanMs,
   mandate: neededMandate,
+  timeline: z.number().int().min(0),
 });
 
 /**
@@ -90,6 +101,8 @@ export const probeResponse = z.object({
   takes_writes: z.boolean(),
 });
 
+export const prepareTargetResponse = z.object({ state: z.enum(['ready', 'not-synchronous', 'replaying']) });
+
 export const terminateResponse = z.object({
   backends: z.array(z.object({ pid: z.number().int(), user: name, age_ms: int64 })).max(10_000),
 });
@@ -99,6 +112,7 @@ export const rejoinResponse = z.object({
   already: z.boolean(),
   why: z.string(),
   commands: z.array(z.string()).max(64),
+  was_clean: z.boolean(),
 });
 
 export const anyMessage = z.object({});
@@ -112,8 +126,15 @@ export const MEMBER = 'pgcm-member';
 /** Builds the `mandate` field of a request. Omits the field if `sent` is undefined. */
 export function mandateMessage(sent: Mandate | undefined): { mandate?: object } {
   if (sent === undefined) return {};
-  const { switchover: id, lockRevision, noRejoin = false } = sent;
-  return { mandate: { switchover: id, lock_revision: String(lockRevision), no_rejoin: noRejoin } };
+  const { switchover: id, lockRevision, noRejoin = false, handover = 0 } = sent;
+  return {
+    mandate: {
+      switchover: id,
+      lock_revision: String(lockRevision),
+      no_rejoin: noRejoin,
+      handover_ms: Math.ceil(handover),
+    },
+  };
 }
 
 /** @throws PgcmError `invalid-answer` if `message` does not match `schema`. The error lists the invalid fields. */

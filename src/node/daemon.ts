@@ -97,6 +97,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     ...{ manager, cluster, routes, bouncers, postgres, gate, rejoin, log },
     recordSeen: outside.recordSeen,
     doctor: outside.doctor,
+    prefer: (member) => replication.prefer(member),
     onPrepared: (mandate) => orphanRejoin.serves(mandate),
     onDemotion: () => publisher.expectDemotion(),
     promotion: {
@@ -123,7 +124,9 @@ function publishingParts(
   const monitor = new PostgresMonitor({
     ...{ postgres, manager, dataDirectory, log },
     onChange: () => publisher.hurry(),
-    onLost: () => topologies.onLost(),
+    onLost: () => {
+      if (manager.builtIn?.handover?.isUnderWay !== true) topologies.onLost();
+    },
     onTurn: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * postgresTimeout),
   });
   const topologies = new TopologyPublisher({

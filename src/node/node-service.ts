@@ -16,6 +16,8 @@ import type {
   TerminateOrder,
   RejoinOrder,
   RejoinOutcome,
+  TargetOrder,
+  TargetState,
 } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { LogOnce } from '../util/log-once.js';
@@ -24,10 +26,11 @@ import type { ClusterWatch } from './cluster-watch.js';
 import { checkHealth, inspectNode, MAX_VIEW_AGE, type NodeParts } from './inspect.js';
 import { UNNAMED } from './janitor.js';
 import type { MandateGate } from './mandate-gate.js';
+import { prepareTarget, type TargetParts } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
 import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
 
-export interface SuperviseParts extends NodeParts {
+export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
   readonly cluster: Pick<ClusterWatch, 'recent' | 'addressOf' | 'known'>;
   readonly gate: MandateGate;
   readonly promotion: PromotionWatch;
@@ -145,7 +148,7 @@ export class SuperviseNode implements NodeService {
     // checkpoint, or `pgcm supervise` was restarted after the checkpoint.
     if (isHere && mandate !== undefined) onPrepared(mandate);
     if (isHere) onDemotion();
-    await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal);
+    await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal, mandate?.handover);
     return target;
   }
 
@@ -188,6 +191,11 @@ export class SuperviseNode implements NodeService {
     await this.#parts.postgres.checkpoint(signal);
   }
 
+  async prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState> {
+    await this.#parts.gate.pass(mandate, signal);
+    return prepareTarget(this.#parts, order, signal);
+  }
+
   async terminate(
     { olderThan }: TerminateOrder,
     mandate: Mandate,
@@ -203,9 +211,11 @@ export class SuperviseNode implements NodeService {
     return ended;
   }
 
-  rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome> {
-    const { rejoin, gate } = this.#parts;
-    return rejoin.run(order, () => gate.pass(mandate, signal), signal);
+  async rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome> {
+    const { rejoin, gate, manager } = this.#parts;
+    const outcome = await rejoin.run(order, () => gate.pass(mandate, signal), signal);
+    const wasClean = manager.builtIn?.handover?.wasClean(mandate.switchover) === true;
+    return outcome.kind === 'streaming' && wasClean ? { ...outcome, wasClean } : outcome;
   }
 }
 

@@ -60,7 +60,7 @@ export class Rejoin {
     let isRequested = isAutomatic;
     let lastProblem = 'pgcm has not checked PostgreSQL yet';
     for (;;) {
-      const state = await this.#state(signal);
+      const state = await this.#state(order, signal);
       if (state.kind === 'streaming') {
         log.info(events.rejoinEnd, { primary: order.primary.name, already: !isRequested });
         return { kind: 'streaming', already: !isRequested };
@@ -72,7 +72,9 @@ export class Rejoin {
         return this.#refuse(order, why, []);
       }
       lastProblem =
-        state.kind === 'down' ? state.error : `PostgreSQL runs as a ${state.kind}, and receives no WAL`;
+        state.kind === 'down'
+          ? state.error
+          : `PostgreSQL runs as a ${state.kind}, and receives no WAL of the new primary`;
       if (state.kind === 'down' && !isRequested) {
         const found = await this.#examine(order, signal);
         if (typeof found === 'string') lastProblem = found;
@@ -90,11 +92,12 @@ export class Rejoin {
     }
   }
 
-  async #state(signal: AbortSignal): Promise<State> {
+  async #state(order: RejoinOrder, signal: AbortSignal): Promise<State> {
     try {
-      const { inRecovery, receiving } = await this.#parts.postgres.inspect(signal);
+      const { inRecovery, receiving, timeline } = await this.#parts.postgres.inspect(signal);
       if (!inRecovery) return { kind: 'primary' };
-      return receiving ? { kind: 'streaming' } : { kind: 'standby' };
+      // A standby that has diverged also receives WAL for a moment at each attempt, but never on the new timeline.
+      return receiving && timeline >= (order.timeline ?? 0) ? { kind: 'streaming' } : { kind: 'standby' };
     } catch (error) {
       return { kind: 'down', error: describeError(error) };
     }

@@ -29,6 +29,8 @@ export interface SwitchoverOptions extends CheckOptions {
   readonly lockTimeout: Milliseconds;
   /** With `skip`, pgcm does not run a checkpoint. */
   readonly checkpointTimeout: Milliseconds | 'skip';
+  readonly catchUpTimeout: Milliseconds;
+  readonly handoverTimeout: Milliseconds;
   readonly resumeTimeout: Milliseconds;
   /**
    * How long the cluster manager may take to accept a request to move the primary. After the move, pgcm asks the

@@ -12,7 +12,7 @@ import type { SwitchoverContext } from './context.js';
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
-  const mandate = { switchover: holder.id, lockRevision: held.revision };
+  const mandate = { switchover: holder.id, lockRevision: held.revision, handover: options.handoverTimeout };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }
 

@@ -40,12 +40,38 @@ export async function untilPrimary(
   const published = new AbortController();
   const prober = new TargetProber(context, target);
   void withEither(signal, published.signal, (on) => prober.run(on));
+  const returned = new AbortController();
+  void withEither(signal, published.signal, (on) => watchOldPrimary(context, returned, on));
   try {
-    const route = await untilPublished(context, target, signal);
+    const route = await withEither(signal, returned.signal, (on) => untilPublished(context, target, on));
     if (!prober.isFresh) await untilTakesWrites(context, target, signal);
     return route;
   } finally {
     published.abort(new PgcmError('aborted', 'no longer waiting for the promotion of the target'));
+  }
+}
+
+/** How often to check whether the old primary has taken over again. Most promotions are over before the first check. */
+const OLD_PRIMARY_INTERVAL: Milliseconds = 1_000;
+
+/**
+ * Aborts `returned` if the old primary has been promoted again, because the target has failed. Its address is still
+ * published, so the route does not show this.
+ */
+async function watchOldPrimary(
+  context: SwitchoverContext,
+  returned: AbortController,
+  signal: AbortSignal,
+): Promise<void> {
+  const { primary, target, timeline } = planOf(context);
+  while ((await sleep(OLD_PRIMARY_INTERVAL, signal)) === 'elapsed') {
+    const probe = await apiOf(context, primary)
+      .probe(0, PROBE_TIMEOUT, signal)
+      .catch(() => undefined);
+    if (probe?.takesWrites !== true || probe.timeline <= timeline) continue;
+    const text = `${target} did not take over, and ${primary} has become the primary again. The log of pgcm supervise on ${target} says why`;
+    returned.abort(new PgcmError('conflict', text));
+    return;
   }
 }
 

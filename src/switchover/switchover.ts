@@ -9,11 +9,13 @@ import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
 import { longestWait } from './pausing/waits.js';
 import { runPipeline, undoing, type Step } from './pipeline.js';
 import { reportOf } from './report.js';
+import { catchUp } from './steps/catch-up.js';
 import { check } from './steps/check.js';
 import { checkpoint } from './steps/checkpoint.js';
 import { lock } from './steps/lock.js';
 import { migrate } from './steps/migrate.js';
 import { pause } from './steps/pause.js';
+import { protect } from './steps/protect.js';
 import { rejoin } from './steps/rejoin.js';
 
 /**
@@ -30,11 +32,13 @@ export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   check,
   lock,
   checkpoint,
+  catchUp,
   pause,
   migrate,
   undoing(pause), // release
   undoing(migrate), // unmigrate
   rejoin,
+  protect,
   undoing(lock), // unlock
 ];
 

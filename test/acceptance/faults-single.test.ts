@@ -123,7 +123,16 @@ describe('switchovers with problems', () => {
       // third node, which is neither the old nor the new primary.
       const mandate = mandateOf(frozen.run);
       const mark = await cluster.logMark(roles.third, 'pgcm-supervise');
-      const rpcs = ['pause', 'resume', 'migrate', 'unmigrate', 'checkpoint', 'terminate', 'rejoin'];
+      const rpcs = [
+        'pause',
+        'resume',
+        'migrate',
+        'unmigrate',
+        'checkpoint',
+        'prepare_target',
+        'terminate',
+        'rejoin',
+      ];
       for (const rpc of rpcs) {
         const answer = await call(cluster, roles.third, rpc, { mandate, ...details[rpc] });
         assert.equal(
@@ -145,6 +154,7 @@ describe('switchovers with problems', () => {
  */
 const details: Readonly<Record<string, object>> = {
   pause: { timeout: 5, expiry: 5 },
+  prepare_target: { member: 'pg02', timeout_ms: '1000' },
   terminate: { older_than_ms: 3_600_000 },
   rejoin: { primary: 'pg01', address: '10.77.0.11', timeout_ms: 1_000 },
 };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Arena } from '../faults/arena.js';
-import { needsPacemaker, subset } from '../faults/cases.js';
+import { handoverSubset, needsPacemaker, subset } from '../faults/cases.js';
 import { runCase } from '../faults/run-case.js';
 import { Cluster } from './cluster.js';
 
@@ -18,7 +18,7 @@ describe('a process is killed or frozen during a switchover', () => {
   });
   after(() => arena?.down());
 
-  for (const one of subset.filter((each) => !needsPacemaker(each))) {
+  for (const one of [...subset.filter((each) => !needsPacemaker(each)), ...handoverSubset]) {
     it(one.name, async () => {
       // If the previous case failed, repair or replace the cluster, so that the damage does not affect this case.
       arena ??= await Arena.in(await Cluster.shared('t-faults'));

@@ -118,6 +118,31 @@ describe('what the members share in etcd', () => {
     assert.deepEqual((await store.read(forever)).moves, []);
   });
 
+  it('a stored request causes no promotion after its switchover has lost the failover lock', async () => {
+    await etcd.put('/master/1', '', forever);
+    await store.requestMove(move, forever);
+    const [request] = (await store.read(forever)).moves;
+    const records = new EtcdEntitlementStore(
+      etcd,
+      { pollInterval: 60_000, getTimeout: 5_000 },
+      new FakeLog(),
+    );
+    const record = {
+      system: '7',
+      counter: 1,
+      primary: 'pg01',
+      timeline: 1,
+      claim: undefined,
+      highest: 1,
+      entitled: new Map(),
+    };
+    const write = async () => records.write(record, (await records.read(forever)).revision, forever, request);
+    assert.equal((await write()).kind, 'made');
+    await etcd.txn({ compare: [], then: [{ delete: '/master/1' }] }, forever);
+    assert.equal((await write()).kind, 'refused');
+    await store.withdrawMoves(move.id, forever);
+  });
+
   for (const on of [true, false]) {
     it(`a late write of maintenance ${on ? 'on' : 'off'} does not undo the opposite command`, async (t) => {
       await store.setMaintenance(!on, forever);

@@ -70,7 +70,16 @@ export class FakeEntitlements implements EntitlementStore {
     return this.#followers.follow(this.#reading, onReading, signal);
   }
 
-  write(record: Entitlement, expected: Revision): Promise<EntitlementOutcome> {
+  /** The ids of the switchover requests that no longer exist. */
+  readonly withdrawn = new Set<string>();
+
+  write(
+    record: Entitlement,
+    expected: Revision,
+    _signal?: AbortSignal,
+    request?: { readonly id: string },
+  ): Promise<EntitlementOutcome> {
+    if (request !== undefined && this.withdrawn.has(request.id)) return Promise.resolve({ kind: 'refused' });
     this.onWrite(record);
     if (this.isFull) return Promise.reject(new PgcmError('unavailable', 'etcd is full'));
     const make = (): boolean => {

@@ -13,6 +13,8 @@ import type {
   RejoinOrder,
   RejoinOutcome,
   Terminated,
+  TargetOrder,
+  TargetState,
   TerminateOrder,
 } from '../../src/domain/node-api.js';
 import { untilAborted } from '../../src/util/deadline.js';
@@ -141,6 +143,10 @@ export class FakeNode implements NodeService {
 
   checkpoint(on: Mandate): Promise<void> {
     return this.#act(undefined, 'checkpoint', on);
+  }
+
+  prepareTarget(order: TargetOrder, on: Mandate): Promise<TargetState> {
+    return this.#act<TargetState>('ready', 'prepareTarget', order, on);
   }
 
   terminate(order: TerminateOrder, on: Mandate): Promise<readonly Terminated[]> {

@@ -129,6 +129,7 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
       runWithDeadline(endpoint, timeout, signal, (on) => call('unmigrate', mandate, on)),
     probe: (wait, _timeout, signal) => call('probe', wait, signal),
     checkpoint: (mandate, _timeout, signal) => call('checkpoint', mandate, signal),
+    prepareTarget: (order, mandate, signal) => call('prepareTarget', order, mandate, signal),
     terminate: (order, mandate, _timeout, signal) => call('terminate', order, mandate, signal),
     rejoin: (order, mandate, signal) => call('rejoin', order, mandate, signal),
     on: (member) => apiOf(endpoint, node.on?.(member) ?? {}, dead),

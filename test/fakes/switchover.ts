@@ -8,6 +8,7 @@ import type {
   PauseOrder,
   Probe,
   RejoinOutcome,
+  TargetState,
 } from '../../src/domain/node-api.js';
 import type { NodeInspection, OpenTransaction, PostgresInspection } from '../../src/domain/inspection.js';
 import type { FailoverLock, FoundLock, HeldLock, HistoryStore } from '../../src/domain/stores.js';
@@ -59,6 +60,7 @@ export class FakeCluster {
   /** Whether proxies that join from now on are of the current version, which repeats pauses and reports waits. */
   proxiesRepeat = false;
   rejoined: RejoinOutcome = { kind: 'streaming', already: false };
+  targetState: TargetState = 'ready';
   constraint = false;
   locked = false;
   /** A lock that another switchover holds. */
@@ -180,6 +182,8 @@ export class FakeCluster {
         lockTimeout: 200,
         checkpointTimeout: 1_000,
         quietTimeout: 30_000,
+        catchUpTimeout: 1_000,
+        handoverTimeout: 1_000,
         pauseTimeout: 1_000,
         pauseExpiry: 5_000,
         resumeTimeout: 200,
@@ -343,6 +347,10 @@ export class FakeCluster {
       },
       checkpoint: async (_mandate, timeout, signal) => {
         await within(`checkpoint ${name}`, timeout, signal);
+      },
+      prepareTarget: async ({ member }, _mandate, signal) => {
+        await act(`prepare ${member}`, signal);
+        return this.targetState;
       },
       terminate: async ({ olderThan }, _mandate, _timeout, signal) => {
         await act(`terminate ${name}`, signal);

@@ -24,11 +24,13 @@ export const stepNames = [
   'check',
   'lock',
   'checkpoint',
+  'catch-up',
   'pause',
   'migrate',
   'release',
   'unmigrate',
   'rejoin',
+  'protect',
   'unlock',
 ] as const;
 export type StepName = (typeof stepNames)[number];
@@ -50,11 +52,13 @@ export const holdPointOf: Readonly<Record<StepName, HoldPoint>> = {
   check: 'begin',
   lock: 'end',
   checkpoint: 'begin',
+  'catch-up': 'begin',
   pause: 'end',
   migrate: 'answer',
   release: 'begin',
   unmigrate: 'begin',
   rejoin: 'begin',
+  protect: 'begin',
   unlock: 'begin',
 };
 
@@ -87,14 +91,20 @@ export const subset: readonly FaultCase[] = [
   faultCase('etcd-leader', 'SIGSTOP', 'lock'),
   faultCase('etcd-member', 'SIGKILL', 'unlock'),
   faultCase('etcd-member', 'SIGSTOP', 'release'),
+  faultCase('supervise-old', 'SIGKILL', 'catch-up'),
+  faultCase('supervise-target', 'SIGKILL', 'protect'),
   // `pgcm failover` dies after the primary has moved, but before it tells the proxies to resume their clients.
   faultCase('command', 'SIGKILL', 'release'),
 ];
 
-/**
- * Faults in the steps `migrate` and `rejoin` can only be tested with Pacemaker. The test can make `pgcm failover` wait,
- * but the cluster manager keeps working. A native cluster would finish the move before the test could kill a process.
- */
+/** A native cluster also runs these cases, in which the fault comes while the old primary is shutting down. */
+export const handoverSubset: readonly FaultCase[] = [
+  faultCase('command', 'SIGKILL', 'migrate'),
+  faultCase('supervise-old', 'SIGKILL', 'migrate'),
+  faultCase('supervise-target', 'SIGKILL', 'migrate'),
+];
+
+/** The cases of `subset` that run on Pacemaker, because its part in these steps differs from a native cluster's. */
 export function needsPacemaker({ step }: FaultCase): boolean {
   return step === 'migrate' || step === 'rejoin';
 }

@@ -22,15 +22,15 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *   command          This is `pgcm failover`. If killed, it reports nothing. If frozen, it cannot renew the failover
  *                    lock, so the lock expires. What it does after waking up depends on the step in which it froze:
  *                    - `check`: it had no lock to lose yet, so it completes the switchover.
- *                    - `lock`, `checkpoint`: it rolls back.
+ *                    - `lock` to `catch-up`: it rolls back.
  *                    - `pause`: it rolls back, but without the lock it may be unable to finish the clean-up.
- *                    - `migrate` to `rejoin`: it must not exit with status 0.
+ *                    - `migrate` to `protect`: it must not exit with status 0.
  *                    - `unlock`: the switchover is already complete, so status 0 is allowed.
  *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
  *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. Several
  *                    steps need an answer from this daemon:
  *                    - `check` asks every node, and refuses the switchover if one does not answer.
- *                    - `checkpoint` and `rejoin` send their requests to the old primary.
+ *                    - `checkpoint`, `catch-up` and `rejoin` send their requests to the old primary.
  *                    - `migrate` asks the target whether its PostgreSQL accepts writes.
  *   proxy-app        This is `pgcm proxy` on the application host. If killed, it is back after 2 s and handles the
  *                    pause request. If frozen, it cannot confirm a pause or a resume until its watchdog restarts it.
@@ -44,39 +44,39 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  */
 export type ExpectedStatus = number | 'killed';
 
-// Per step:  check  lock  checkpoint  pause  migrate  release  unmigrate  rejoin  unlock
+// One column per step, in the order of `stepNames`. Pacemaker skips `catch-up` and `protect`.
 const table: Readonly<Record<Victim, Readonly<Record<FaultSignal, string>>>> = {
   command: {
-    SIGKILL: '  killed killed killed    killed killed   killed   killed     killed  killed',
-    SIGSTOP: '  0      4      4         4|6    5|6      5|6      6          6       0|6',
+    SIGKILL: '  killed killed killed killed killed killed killed killed killed killed killed',
+    SIGSTOP: '  0      4      4      4      4|6    5|6    5|6    6      6      6      0|6',
   },
   'supervise-old': {
-    SIGKILL: '  0|3    0|4    0|4       0      0        0        0          0|6     0',
-    SIGSTOP: '  3      0|4    0|4       0|4|5  0|6      0|6      0|6        0|6     0',
+    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0|6    0|6    0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0|6    0|6    0|6    0|6    0|6    0',
   },
   'supervise-target': {
-    SIGKILL: '  0|3    0|4    0|4       0      0        0        0          0       0',
-    SIGSTOP: '  3      0|4    0|4       0|4|5  0        0        0          0       0',
+    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0      0      0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0',
   },
   'supervise-third': {
-    SIGKILL: '  0|3    0      0         0      0        0        0          0       0',
-    SIGSTOP: '  3      0|4    0|4       0|4|5  0        0        0          0       0',
+    SIGKILL: '  0|3    0      0      0      0      0      0      0      0      0      0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0',
   },
   'proxy-app': {
-    SIGKILL: '  0|3|4  0|4    0|4       0      0        0|6      0          0       0',
-    SIGSTOP: '  3|4    4      4         0|6    0|6      6        0          0       0',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0',
+    SIGSTOP: '  3|4    4      4      4      0|6    0|6    6      0      0      0      0',
   },
   'bouncer-app': {
-    SIGKILL: '  0|3|4  0|4    0|4       0      0        0|6      0          0       0',
-    SIGSTOP: '  3|4    4      4         0|6    0|6      6        0          0       0',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0',
+    SIGSTOP: '  3|4    4      4      4      0|6    0|6    6      0      0      0      0',
   },
   'etcd-leader': {
-    SIGKILL: '  0|3|4  0|4    0|4       0|4|5  0|5|6    0|6      0|6        0|6     0|6',
-    SIGSTOP: '  0|3|4  0|4    0|4       0|4|5  0|5|6    0|6      0|6        0|6     0|6',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
+    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
   },
   'etcd-member': {
-    SIGKILL: '  0|3|4  0|4    0|4       0|4|5  0|5|6    0|6      0|6        0|6     0|6',
-    SIGSTOP: '  0|3|4  0|4    0|4       0|4|5  0|5|6    0|6      0|6        0|6     0|6',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
+    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
   },
 };
 
@@ -87,15 +87,23 @@ export interface Expectation {
 }
 
 /**
- * @param pgcmRunsPostgres true for a native cluster. In such a cluster, the clients may already have resumed when the
- * step `release` begins. A daemon that freezes in this step is then no longer needed, so status 0 is also allowed.
+ * The further statuses that a native cluster allows:
+ * - The clients may already have resumed when the step `release` begins, so a daemon that freezes then does no harm.
+ * - The target's daemon promotes PostgreSQL. If it is frozen, the old primary takes over again.
  */
+function alsoIfNative({ victim, signal, step }: Omit<FaultCase, 'name'>): readonly ExpectedStatus[] {
+  if (step === 'release' && victim !== 'command') return [0];
+  if (signal !== 'SIGSTOP') return [];
+  return step === 'migrate' && victim === 'supervise-target' ? [5] : [];
+}
+
+/** @param pgcmRunsPostgres true for a native cluster */
 export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostgres = false): Expectation {
   const words = table[victim][signal].trim().split(/\s+/);
   const word = words[stepNames.indexOf(step)] ?? '';
   const statuses = word.split('|').map((text) => (text === 'killed' ? text : Number(text)));
   return {
-    statuses: pgcmRunsPostgres && step === 'release' && victim !== 'command' ? [0, ...statuses] : statuses,
+    statuses: pgcmRunsPostgres ? [...alsoIfNative({ victim, signal, step }), ...statuses] : statuses,
     errorsAt: victim === 'bouncer-app' ? 'app01' : undefined,
   };
 }

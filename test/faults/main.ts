@@ -19,6 +19,7 @@ that the clients continue, and that the next switchover succeeds. There are case
 
 Options (default values are in parentheses)
   --playgrounds N  number of clusters that run at the same time (2)
+  --cluster KIND   pacemaker or native (pacemaker)
   --subset         run only the cases that are part of \`npm test -- all\`
   --out FOLDER     folder for summary.txt and the logs of failed cases (dist/faults)
   --list           only list the names of the cases
@@ -34,6 +35,7 @@ const { values, positionals } = orExit(() =>
   readArguments({
     options: {
       playgrounds: { type: 'string', default: '2' },
+      cluster: { type: 'string', default: 'pacemaker' },
       subset: { type: 'boolean', default: false },
       out: { type: 'string', default: join(repository, 'dist', 'faults') },
       list: { type: 'boolean', default: false },
@@ -42,6 +44,11 @@ const { values, positionals } = orExit(() =>
   }),
 );
 const playgrounds = orExit(() => wholeNumber('playgrounds', values.playgrounds, 1));
+const kind = orExit(() => {
+  if (values.cluster === 'pacemaker') return { agent: 'pgcm' } as const;
+  if (values.cluster === 'native') return { cluster: 'native' } as const;
+  throw new UsageError(`--cluster must be pacemaker or native, not '${values.cluster}'`);
+});
 const lines: string[] = [];
 const pattern = orExit(() => regularExpression(positionals.join(' ')));
 const chosen = (values.subset ? subset : allCases).filter(({ name }) => pattern.test(name));
@@ -76,7 +83,7 @@ async function runAll(): Promise<number> {
     let arena: Arena | undefined;
     try {
       for (let next = queue.shift(); next !== undefined && !stopped; next = queue.shift()) {
-        arena ??= await Arena.up(`faults-${process.pid}-${number}`, { agent: 'pgcm' });
+        arena ??= await Arena.up(`faults-${process.pid}-${number}`, kind);
         const result = await runSafely(arena, next);
         results.push(result);
         tell(result);

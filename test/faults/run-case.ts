@@ -1,4 +1,5 @@
 import { machineClock } from '../../bench/clock.js';
+import type { Cluster } from '../acceptance/cluster.js';
 import type { Arena } from './arena.js';
 import { afterwards } from './afterwards.js';
 import { holdPointOf, type FaultCase } from './cases.js';
@@ -40,8 +41,13 @@ export async function runCase(arena: Arena, faultCase: FaultCase): Promise<CaseR
   const roles = await arena.roles();
   const marks = await logMarks(cluster);
   const load = await Load.start(cluster, `faults_${arena.cases}`);
-  const held = await HeldRun.at(cluster, faultCase.step, holdPointOf[faultCase.step]).catch(
-    (error: unknown) => {
+  const isHandover = faultCase.step === 'migrate' && cluster.playground.agent === undefined;
+  const { args, resume } = isHandover
+    ? await stallShutdown(cluster, roles.old)
+    : { args: [], resume: () => Promise.resolve() };
+  const held = await HeldRun.at(cluster, faultCase.step, holdPointOf[faultCase.step], { args }).catch(
+    async (error: unknown) => {
+      await resume();
       load.kill();
       throw error;
     },
@@ -54,7 +60,7 @@ export async function runCase(arena: Arena, faultCase: FaultCase): Promise<CaseR
   const violations: string[] = [];
   try {
     await runChecks(violations, state, [
-      ['the victim gets the signal in the right step', () => strike(state, held)],
+      ['the victim gets the signal in the right step', () => strike(state, held, resume)],
       ['the exit status of pgcm failover is allowed', () => end(state)],
     ]);
     await runChecks(violations, state, afterwards);
@@ -72,12 +78,29 @@ export async function runCase(arena: Arena, faultCase: FaultCase): Promise<CaseR
   };
 }
 
-async function strike(state: CaseState, held: HeldRun): Promise<void> {
+/**
+ * A native cluster would finish its handover before the test could strike. So the test freezes the old primary's
+ * checkpointer, without which the shutdown cannot end.
+ */
+async function stallShutdown(
+  cluster: Cluster,
+  old: string,
+): Promise<{ readonly args: readonly string[]; readonly resume: () => Promise<void> }> {
+  const pid = await cluster.output(old, 'pgrep', '-f', '^postgres: .*checkpointer');
+  await cluster.output(old, 'kill', '-SIGSTOP', pid);
+  return {
+    args: ['--no-checkpoint', '--handover-timeout', '8s'],
+    resume: () => cluster.run(old, 'kill', '-SIGCONT', pid).then(() => undefined),
+  };
+}
+
+async function strike(state: CaseState, held: HeldRun, resume: () => Promise<void>): Promise<void> {
   const { arena, faultCase, roles, run } = state;
   const victim = await targetOf(faultCase.victim, roles, arena, run);
   const underWay = run.stepsUnderWay;
   state.faultAt = machineClock();
   await victim.strike(faultCase.signal);
+  await resume();
   await held.release();
   if (underWay.join() !== faultCase.step) {
     throw new Error(

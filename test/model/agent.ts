@@ -186,7 +186,7 @@ function monitor({ rules }: World, state: State, id: MemberId): readonly ModelSt
   return [reliable(what, goneDown(state, id))];
 }
 
-function demote({ bounds }: World, state: State, id: MemberId): readonly ModelStep[] {
+export function demote({ bounds }: World, state: State, id: MemberId): readonly ModelStep[] {
   if (!bounds.faults.move) return [];
   const { wal } = memberOf(state, id).postgres;
   const next = withPostgres(state, id, {

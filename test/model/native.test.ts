@@ -43,6 +43,8 @@ const absences: Record<DecisionName, Absence> = {
   outdated: outside,
   claimed: noTime,
   requested: outside,
+  'requested-away': 'handover.test.ts shows that no handover is clean without this row',
+  reserved: noTime,
   lost: { arena: 'native-strict', leads: 'stuck' },
   incomplete: sameAction,
   standby: 'this catch-all row makes sure that there is always a decision',

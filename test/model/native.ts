@@ -1,5 +1,5 @@
 import { decide, type Action, type View } from '../../src/cluster/native/decide.js';
-import { agentSteps, claim, hasDivergedFrom, start, withdraw } from './agent.js';
+import { agentSteps, claim, demote, hasDivergedFrom, start, withdraw } from './agent.js';
 import { asksInVain } from './etcd.js';
 import { goneDown } from './postgres.js';
 import type { MemberId, State } from './state.js';
@@ -53,6 +53,8 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
     case 'stop':
     case 'restart':
       return [stop(state, id, 'to start it again as a standby')];
+    case 'hand-over':
+      return demote(world, state, id);
     case 'repair':
       return asksInVain(world, state, id) ? [] : withdraw(world, state, id);
     case 'promote':
@@ -79,7 +81,7 @@ interface Possible {
  * The views that the member can have of this state. The true views come first. The remaining views have
  * `isTrue: false`, which means that they may never occur. There are two kinds:
  * - The member wrongly believes that a working primary is lost.
- * - The member sees a switchover request.
+ * - The member sees a switchover request, either to itself or away from itself.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;
@@ -90,7 +92,12 @@ function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possib
   const right = [known, ...late];
   const wrong = right.flatMap((view): readonly View[] => [
     ...(faults.unfenced && view.primary === 'works' ? [{ ...view, primary: 'lost' as const }] : []),
-    ...(faults.move ? [{ ...view, isRequested: true }] : []),
+    ...(faults.move
+      ? [
+          { ...view, isRequested: true },
+          { ...view, isHandingOver: true },
+        ]
+      : []),
   ]);
   return [
     ...right.map((view) => ({ view, isTrue: true })),

@@ -100,6 +100,7 @@ function api(name: string): NodeApi {
     migrate: unsupported,
     probe: unsupported,
     checkpoint: unsupported,
+    prepareTarget: unsupported,
     terminate: unsupported,
     rejoin: unsupported,
     close: () => undefined,

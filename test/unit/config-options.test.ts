@@ -172,6 +172,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'destroy-sockets': 'false',
   'checkpoint-timeout': '7s',
   'no-checkpoint': 'true',
+  'catch-up-timeout': '9s',
+  'handover-timeout': '2s',
   'rejoin-timeout': '8s',
   'no-rejoin': 'true',
   to: 'pg03',

@@ -31,6 +31,13 @@ describe('standbys that could not take over', () => {
     assert.deepEqual(entitled({ ...lost, couldTakeOver: () => false }), ['c']);
   });
 
+  it('the target of a switchover replaces a fit standby, but only if it streams', () => {
+    const fit = { couldTakeOver: () => true, replaceable: [] };
+    assert.deepEqual(entitled({ ...fit, preferred: 'c' }), ['c']);
+    assert.deepEqual(entitled({ ...fit, preferred: 'c', wanted: 2 }), ['c', 'b']);
+    assert.deepEqual(entitled({ ...fit, preferred: 'e' }), ['b']);
+  });
+
   it('a standby becomes replaceable only after some seconds without a break', () => {
     const unfit = new UnfitStandbys();
     assert.deepEqual(unfit.lasting(['b', 'c'], 0), []);

@@ -71,6 +71,13 @@ describe('the promotion of a member', () => {
     assert.deepEqual([...entitled], [['pg02', 0x200n]]);
   });
 
+  it('a handover is not confirmed after the switchover has given up', async () => {
+    const request = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02', handover: 1_000 };
+    onPromote = () => store.withdrawn.add('a');
+    await assert.rejects(becomePrimary(options, request, never), /has given up its request/);
+    assert.deepEqual([store.record.primary, steps().at(-1)], ['pg01', 'stop immediate']);
+  });
+
   it('a promotion that has lost WAL is not confirmed, and the member can never try again', async () => {
     onPromote = () => {
       throw new LostWal('the replay ended early');

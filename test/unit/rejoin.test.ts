@@ -184,6 +184,16 @@ describe('the rejoin of an old primary as a standby', () => {
     assert.equal(manager.rejoined, 0);
   });
 
+  it('does not count a standby as back while it receives only an older timeline', async () => {
+    state = 'streaming';
+    const { timeline } = inspection().postgres ?? assert.fail();
+    assert.equal((await rejoin.run({ ...order, timeline }, pass, never)).kind, 'streaming');
+    await assert.rejects(
+      rejoin.run({ ...order, timeline: timeline + 1, timeout: 20 }, pass, never),
+      /receives no WAL of the new primary/,
+    );
+  });
+
   it('if the data has not diverged, starts PostgreSQL and waits until it streams', async () => {
     readmitting('standby');
     setTimeout(() => (state = 'streaming'), 100);

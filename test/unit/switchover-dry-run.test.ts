@@ -17,7 +17,7 @@ describe('a dry run', () => {
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
     assert.equal(plan.status, 0, `the dry run must report no refusal: ${JSON.stringify(plan)}`);
     assert.deepEqual([plan.from, plan.to, plan.expected?.count], ['pg02', 'pg01', 2]);
-    assert.equal(plan.steps.length, 9);
+    assert.equal(plan.steps.length, 11);
     assert.match(describeDryRun(plan), /4\. pause: .*app01.*\n.*Clients would wait about/s);
     const deeds = cluster.deeds.slice(before).map((deed) => deed.split(' ')[0]);
     assert.deepEqual([...new Set(deeds)].toSorted(), ['health', 'inspect']);
@@ -29,7 +29,7 @@ describe('a dry run', () => {
       reportOf('rolled-back', { status: 4, steps: [{ name: 'pause', ms: 1, error: 'open' }] }),
     ];
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
-    assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 9, undefined]);
+    assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 11, undefined]);
     assert.match(
       describeDryRun(plan),
       /Other findings:\n {2}notice: .* how long .*the wait is limited to 5s \(pause-expiry\)\n/,

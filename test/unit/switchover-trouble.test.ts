@@ -202,7 +202,19 @@ describe('a switchover with problems', () => {
     const [report] = cluster.reports;
     assert.deepEqual(
       report?.steps.map(({ name }) => name),
-      ['check', 'lock', 'checkpoint', 'pause', 'migrate', 'release', 'unmigrate', 'rejoin', 'unlock'],
+      [
+        'check',
+        'lock',
+        'checkpoint',
+        'catch-up',
+        'pause',
+        'migrate',
+        'release',
+        'unmigrate',
+        'rejoin',
+        'protect',
+        'unlock',
+      ],
     );
     assert.ok(report.pause > 0);
     assert.deepEqual([report.from?.name, report.to?.name], ['pg01', 'pg02']);

@@ -1,10 +1,10 @@
 import { isSameHost } from '../../domain/address.js';
-import type { Member } from '../../domain/cluster.js';
+import type { Member, Topology } from '../../domain/cluster.js';
 import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
 import type { Finding } from '../../domain/switchover.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
-import { forbids } from './finding.js';
+import { forbids, notice } from './finding.js';
 
 export interface TargetOptions {
   /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
@@ -34,13 +34,16 @@ export function standbyFindings(facts: Facts, options: TargetOptions): readonly 
     const text = 'PostgreSQL on the primary does not answer, so its standbys are not known';
     return [forbids('no-sync-standby', primary.name, text, 'see the log of pgcm supervise')];
   }
-  const candidates = candidatesOf(facts, options.maxLag);
-  return [...targetFindings(candidates, options, primary.name), ...staleSenders(inspection.postgres)];
+  const candidates = candidatesOf(facts, options);
+  return [
+    ...targetFindings(candidates, options, primary.name),
+    ...staleSenders(inspection.postgres, inspection.manager.topology),
+  ];
 }
 
 /** The member to move the primary to; undefined when none is safe now. */
 export function chooseTarget(facts: Facts, { to, maxLag }: TargetOptions): string | undefined {
-  const names = safe(candidatesOf(facts, maxLag)).filter((name) => to === undefined || name === to);
+  const names = safe(candidatesOf(facts, { to, maxLag })).filter((name) => to === undefined || name === to);
   return names.find((name) => !isSlowToPromote(facts, name, maxLag)) ?? names[0];
 }
 
@@ -86,13 +89,15 @@ function problemOf({ name, problems }: Candidate): Finding {
 }
 
 /** All members except the primary, as the primary's node sees them. Members with the fewest problems come first. */
-function candidatesOf(facts: Facts, maxLag: number): readonly Candidate[] {
+function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Candidate[] {
   const node = primaryNode(facts);
   const { manager, postgres } = (node && valueOf(node.inspection)) ?? {};
   const members = manager?.topology.members.filter(({ name }) => name !== node?.name) ?? [];
-  const mustBeSync = manager?.topology.asyncTargets !== true;
+  const { asyncTargets, handsOver } = manager?.topology ?? {};
   return members
     .map((member) => {
+      // Before a handover, pgcm makes the standby that the administrator has named synchronous.
+      const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined);
       const barred = member.barred === undefined ? [] : [{ kind: 'not-a-candidate', text: member.barred }];
       const inManager = managerProblems(member, mustBeSync).map((text) => ({
         kind: 'no-sync-standby',
@@ -201,13 +206,17 @@ function ownProblems(name: string, primary: PostgresInspection | undefined, fact
 
 /**
  * Returns a finding for each stale walsender, such as one whose standby no longer answers. During its shutdown, the old
- * primary waits for every walsender. So a stale walsender delays the shutdown by up to a minute.
+ * primary waits for every walsender. So a stale walsender delays the shutdown by up to a minute. In a handover, pgcm
+ * terminates it after a short time.
  */
-function staleSenders({ senders }: PostgresInspection): readonly Finding[] {
+function staleSenders({ senders }: PostgresInspection, { handsOver }: Topology): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {
     if (stale === undefined) return [];
     const from = address === undefined ? '' : ` from ${address}`;
-    const text = `this replication connection${from} is stale: ${stale}; in a failover, the old primary would wait for this connection before it stops`;
+    const found = `this replication connection${from} is stale: ${stale}`;
+    if (handsOver === true)
+      return [notice('stale-walsender', name, `${found}; clients may wait a little longer`, '')];
+    const text = `${found}; in a failover, the old primary would wait for this connection before it stops`;
     const wayOut =
       'repair the server that uses this connection, or terminate the connection on the primary (pg_terminate_backend)';
     return [forbids('stale-walsender', name, text, wayOut)];

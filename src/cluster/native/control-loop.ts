@@ -14,6 +14,7 @@ import { WakeUp } from '../../util/wake-up.js';
 import { decide, type Action, type View } from './decide.js';
 import { Deaths } from './deaths.js';
 import type { Director } from './director.js';
+import type { Handover } from './handover.js';
 import { leaveRecord } from './leave-record.js';
 import type { LocalView, Observer } from './observer.js';
 import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
@@ -29,6 +30,7 @@ export interface ControlLoopOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly promotion: PromotionOptions;
+  readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
   readonly director?: Director | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
@@ -47,6 +49,9 @@ const INTERVAL: Milliseconds = 250;
 const HEALTHY_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
+
+/** Clients wait for these actions. */
+const URGENT: readonly Action[] = ['promote', 'hand-over'];
 
 /** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
@@ -104,7 +109,7 @@ export class ControlLoop implements Service {
   async #run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       this.#options.onTurn();
-      if (this.#options.shared.clientsWaitForAnother) {
+      if (this.#options.shared.clientsWaitForAnother && this.#options.handover?.due === undefined) {
         await this.#wake.wait(INTERVAL, signal);
         continue;
       }
@@ -147,7 +152,7 @@ export class ControlLoop implements Service {
     this.#local = local;
     this.#isHealthy =
       view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
-    if (action !== 'promote') this.#report(local, this.#problem ?? why);
+    if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why);
     if (why !== this.#logged) {
       this.#logged = why;
       const text = `${action}: ${why}`;
@@ -163,7 +168,7 @@ export class ControlLoop implements Service {
   }
 
   /**
-   * Whether to postpone this action. While clients wait for a new primary, all actions except `promote` are postponed,
+   * Whether to postpone this action. While clients wait for a new primary, all but the URGENT actions are postponed,
    * so that they do not slow down the promotion. The delay is at most MAX_REPAIR_DELAY.
    */
   #shouldPostpone(action: Action): boolean {
@@ -182,7 +187,7 @@ export class ControlLoop implements Service {
       this.#postponed = reason === undefined ? undefined : { reason, since: monotonic() };
     }
     return (
-      action !== 'promote' &&
+      !URGENT.includes(action) &&
       this.#postponed !== undefined &&
       monotonic() - this.#postponed.since < MAX_REPAIR_DELAY
     );
@@ -206,6 +211,9 @@ export class ControlLoop implements Service {
       case 'restart':
         // The next iteration starts PostgreSQL.
         await server.stop('fast', signal);
+        return;
+      case 'hand-over':
+        await this.#keepWatchdogAlive(this.#options.handover?.shutDown(signal) ?? Promise.resolve());
         return;
       case 'follow': {
         const from = upstreamOf(shared, primary);

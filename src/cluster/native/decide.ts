@@ -65,6 +65,10 @@ export interface View {
   readonly isClaimed: boolean;
   /** A switchover to this member was requested, and the request is still valid. */
   readonly isRequested: boolean;
+  /** A switchover away from this primary is under way, and its target waits for the shutdown. */
+  readonly isHandingOver?: boolean;
+  /** A switchover was requested a moment ago, and its target may still take over. */
+  readonly isReserved?: boolean;
 }
 
 /**
@@ -72,13 +76,23 @@ export interface View {
  * - `start`: start PostgreSQL as a standby.
  * - `stop`: stop PostgreSQL immediately. A later `start` action brings PostgreSQL back as a standby.
  * - `restart`: shut PostgreSQL down cleanly, and start it as a standby.
+ * - `hand-over`: shut this primary down cleanly. If that takes too long, stop it immediately.
  * - `copy`: copy the data of the primary.
  * - `repair`: remove this member from the record, stop PostgreSQL, and run pg_rewind. If pg_rewind fails, copy the data
  *   of the primary.
  * - `follow`: stream from the primary that the record names.
  * - `promote`: claim the next timeline in the record, promote PostgreSQL, and confirm the promotion in the record.
  */
-export type Action = 'wait' | 'start' | 'stop' | 'restart' | 'copy' | 'repair' | 'follow' | 'promote';
+export type Action =
+  | 'wait'
+  | 'start'
+  | 'stop'
+  | 'restart'
+  | 'hand-over'
+  | 'copy'
+  | 'repair'
+  | 'follow'
+  | 'promote';
 
 export interface Decision {
   /** The name of this row of the table `decisions`. */
@@ -152,6 +166,12 @@ export const decisions = [
     why: 'the postmaster does not answer new connections, so nobody can log in',
   },
   {
+    name: 'requested-away',
+    when: { local: 'primary', isConfirmed: true, isHandingOver: true },
+    action: 'hand-over',
+    why: 'an administrator has requested a switchover to another member',
+  },
+  {
     name: 'primary',
     when: { local: 'primary', isConfirmed: true },
     action: 'wait',
@@ -199,6 +219,12 @@ export const decisions = [
     when: { isPromotable: true, isRequested: true },
     action: 'promote',
     why: 'an administrator has requested a switchover to this member',
+  },
+  {
+    name: 'reserved',
+    when: { isReserved: true },
+    action: 'wait',
+    why: 'the target of a switchover gets the first chance to become the primary',
   },
   {
     name: 'lost',

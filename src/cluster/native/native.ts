@@ -7,8 +7,9 @@ import { events } from '../../domain/events.js';
 import type { ManagerInspection } from '../../domain/inspection.js';
 import type { LastKnownStore } from '../../domain/last-known.js';
 import type { Log } from '../../domain/log.js';
+import { DEFAULT_HANDOVER_TIMEOUT } from '../../domain/mandate.js';
 import type { ReplicationControl } from '../../domain/replication.js';
-import type { Server } from '../../domain/server.js';
+import type { OldPrimary, Server } from '../../domain/server.js';
 import type { Registration } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { LocalRoles, LoginProbes } from '../../domain/local-role.js';
@@ -26,6 +27,7 @@ import { lacksStandby } from './cut-off.js';
 import type { Director } from './director.js';
 import { DiskCheck } from './disk-check.js';
 import { EtcdLeader, type EtcdLeaderOptions } from './etcd-leader.js';
+import { Handover } from './handover.js';
 import { HostWatch } from './host-watch.js';
 import { LastKnownKeeper } from './last-known-keeper.js';
 import { LoginCheck } from './login-check.js';
@@ -45,7 +47,7 @@ import { withUnusableRecords } from './unusable-record.js';
 export interface NativeOptions {
   /** This member, as it appears in the member list in etcd. */
   readonly self: ListedMember;
-  readonly server: Server & { readonly archive: ArchiveKeeping };
+  readonly server: Server & { readonly archive: ArchiveKeeping; readonly oldPrimary: OldPrimary };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly probes: LoginProbes;
@@ -106,6 +108,7 @@ export class Native implements ClusterManager {
   readonly #shared: SharedState;
   readonly #changed = new Latest(0);
   readonly #observer: Observer;
+  readonly #handover: Handover;
   readonly #lastKnown: LastKnownKeeper;
   #onPromotion: () => void = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
@@ -148,11 +151,16 @@ export class Native implements ClusterManager {
       primary: () => shared.trusted?.primary,
       isQuiet: () => host.isQuiet,
     });
+    const handover: Handover = (this.#handover = new Handover({
+      ...{ member, shared, log, postgres: server.oldPrimary, coordination: options.coordination },
+      onDue: () => loop.wake(),
+    }));
     const settings = new SettingsKeeper({ shared, server, log, onChange });
     const observer = (this.#observer = new Observer({
       ...{ member, shared, server, local, host, opinion, logins },
       ...{ isolation: options.isolation, hang: options.hang, dataDirectory: options.dataDirectory },
       lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
+      isHandingOver: () => handover.due !== undefined,
       onCompared: onChange,
       fitness: () => settings.fitness,
     }));
@@ -167,13 +175,14 @@ export class Native implements ClusterManager {
       ...{ member, store: record, server, replication, strict: options.strict },
       // Ask the members which entitlement record they saw last. Skip the primary if its host is unreachable, because
       // waiting for its answer would delay the promotion.
-      seen: (signal) => peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined),
+      seen: (signal, isHandover) =>
+        peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined, isHandover),
       latest: () => shared.record,
       onPromoted: () => this.#onPromotion(),
       onWritten: (reading) => shared.see(reading),
     };
     const loop: ControlLoop = new ControlLoop({
-      ...{ member, shared, observer, server, settings, store: record, promotion, log },
+      ...{ member, shared, observer, server, settings, store: record, promotion, handover, log },
       director,
       onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
@@ -219,6 +228,7 @@ export class Native implements ClusterManager {
     const standbyHosts = new SilentHosts(options.silence, (name) => shared.member(name), probeHost);
     this.builtIn = {
       service: { name: 'the native cluster manager', run: (signal) => this.#run(services, signal) },
+      handover: director === undefined ? handover : undefined,
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
       standbyHosts: director === undefined ? standbyHosts : undefined,
@@ -276,12 +286,13 @@ export class Native implements ClusterManager {
     return withUnusableRecords(inspection, this.#shared, coordination);
   }
 
-  async switchover(to: string, id: string, signal: AbortSignal): Promise<void> {
-    const { trusted } = this.#shared;
-    if (trusted === undefined)
-      throw new PgcmError('unavailable', 'this member has no usable entitlement record');
-    const { primary: from, timeline } = trusted;
-    await this.#options.coordination.requestMove({ id, from, timeline, to }, signal);
+  switchover(
+    to: string,
+    id: string,
+    signal: AbortSignal,
+    handover = DEFAULT_HANDOVER_TIMEOUT,
+  ): Promise<void> {
+    return this.#handover.request(to, id, handover, signal);
   }
 
   /**

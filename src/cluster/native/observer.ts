@@ -25,6 +25,8 @@ export interface ObserverOptions {
   readonly logins: Pick<LoginCheck, 'isFrozen'>;
   /** Whether at least one promotable standby is not streaming from this member. */
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
+  /** Whether this primary should shut down for a switchover now. */
+  readonly isHandingOver?: () => boolean;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
   /** The option isolation-timeout. */
@@ -137,7 +139,10 @@ export class Observer {
       isPromotable: found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
       needsRestart: fitness.needsRestart === true,
       isClaimed,
-      isRequested: shared.requested !== undefined,
+      // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
+      isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
+      isReserved: shared.isMoveYoung,
+      isHandingOver: this.#options.isHandingOver?.() === true,
     };
     const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
     const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;

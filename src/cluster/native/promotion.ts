@@ -15,7 +15,7 @@ import { LostWal, type Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatPosition } from '../../domain/wal-position.js';
 import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { attempt, resign } from './leave-record.js';
 
 export interface PromotionOptions {
   readonly member: string;
@@ -26,7 +26,7 @@ export interface PromotionOptions {
    * For this member and each other reachable member, returns the newest entitlement record that the member has seen.
    * The record is stored in etcd, and names the primary and the members that may be promoted.
    */
-  readonly seen: (signal: AbortSignal) => Promise<readonly SeenRecord[]>;
+  readonly seen: (signal: AbortSignal, isHandover: boolean) => Promise<readonly SeenRecord[]>;
   /** Returns this member's cached copy of the record. */
   readonly latest: () => EntitlementReading | undefined;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
@@ -53,8 +53,8 @@ const CONFIRM_WITHIN: Milliseconds = 10_000;
  * even if the old primary still runs, or if another member tries to become the primary at the same time. The steps are:
  *
  * 1. Claim (reserve) the next timeline in the record. Only a member that has every acknowledged commit may do this.
- * 2. Promote PostgreSQL to this timeline. Commits still wait, because synchronous_standby_names has a value that no
- *    standby matches. This value is called the barrier.
+ * 2. Promote PostgreSQL to this timeline, in a handover after the old primary's shutdown. Commits still wait, because
+ *    synchronous_standby_names has a value that no standby matches. This value is called the barrier.
  * 3. Confirm the promotion in the record. The record then lists only this member as promotable.
  * 4. Remove the barrier. With sync-mode=strict, the barrier stays until a standby is streaming.
  *
@@ -73,6 +73,7 @@ export async function becomePrimary(
   isStarting = false,
 ): Promise<Promoted> {
   const { replication, server, member, strict } = options;
+  const handover = request !== 'planned' && request?.handover !== undefined ? request : undefined;
   const began = monotonic();
   const locking = isStarting ? Promise.resolve(undefined) : lockedSession(replication, signal);
   const [session, claimed] = await both(locking, claim(options, request, signal));
@@ -81,14 +82,14 @@ export async function becomePrimary(
     const { timeline } = claimed;
     let promotedAt = claimedAt;
     try {
-      const position = await server.promote(timeline, signal);
+      const position = await server.promote(timeline, signal, handover?.handover);
       promotedAt = monotonic();
       requirePosition(member, claimed.record, position);
       options.onPromoted();
-      await confirm(options, claimed, position, signal);
+      await confirm(options, { ...claimed, position, request: handover }, signal);
     } catch (error) {
       await server.stop('immediate', new AbortController().signal);
-      if (error instanceof LostWal) await resign(options, signal);
+      if (error instanceof LostWal) await resign(options.store, member, options.onWritten, signal);
       throw new PgcmError(
         'conflict',
         `${member} was not promoted to timeline ${timeline}, and becomes a standby again: ${describeError(error)}`,
@@ -117,30 +118,6 @@ function requirePosition(member: string, { entitled }: Entitlement, position: bi
   throw new LostWal(
     `its WAL ends at ${formatPosition(position)}, but it once had WAL up to ${formatPosition(needed)}`,
   );
-}
-
-const RESIGN_RETRY: Milliseconds = 200;
-
-/**
- * Removes this member from the record after it has lost WAL. Otherwise its next promotion would succeed, without the
- * lost commits. PostgreSQL stays stopped until etcd has taken the change.
- */
-async function resign({ member, store, onWritten }: PromotionOptions, signal: AbortSignal): Promise<void> {
-  for (;;) {
-    const reading = await attempt(() => store.read(signal));
-    if (reading !== undefined) {
-      const { record, revision } = requireRecord(reading);
-      const entitled = new Map([...record.entitled].filter(([name]) => name !== member));
-      const claim = record.claim?.member === member ? undefined : record.claim;
-      const next = { ...record, counter: record.counter + 1, entitled, claim };
-      const outcome = await attempt(() => store.write(next, revision, signal));
-      if (outcome?.kind === 'made') {
-        onWritten({ kind: 'record', record: next, revision: outcome.revision });
-        return;
-      }
-    }
-    if ((await sleep(RESIGN_RETRY, signal)) === 'aborted') throw abortError(signal, 'leaving the record');
-  }
 }
 
 /**
@@ -196,7 +173,7 @@ async function claim(
   signal: AbortSignal,
 ): Promise<Claimed> {
   const request = reason === 'planned' ? undefined : reason;
-  const known = await options.seen(signal);
+  const known = await options.seen(signal, request?.handover !== undefined);
   const latest = options.latest();
   if (latest !== undefined && reason !== undefined) {
     try {
@@ -246,7 +223,7 @@ async function claimWith(
   }
   const timeline = record.highest + 1;
   const next = { ...record, counter: record.counter + 1, claim: { member, timeline }, highest: timeline };
-  const outcome = await store.write(next, revision, signal, request?.id);
+  const outcome = await store.write(next, revision, signal, request);
   if (outcome.kind === 'refused') {
     const why = 'the switchover was cancelled, or another member has written the record';
     throw new PgcmError('conflict', `timeline ${timeline} was not claimed: ${why}`, { retryable: true });
@@ -262,14 +239,15 @@ async function claimWith(
  * Writes this member into the record as the primary. Another member may have changed the record since the claim, for
  * example to take itself off the list of promotable members. This does no harm as long as the record still contains the
  * claim.
+ *
+ * A handover is confirmed only while its request is valid. Afterwards, clients may be back on the old primary.
  */
 async function confirm(
   { member, store, onWritten }: PromotionOptions,
-  claimed: Claimed,
-  position: bigint,
+  claimed: Claimed & { readonly position: bigint; readonly request: MoveRequest | undefined },
   signal: AbortSignal,
 ): Promise<void> {
-  const { timeline } = claimed;
+  const { timeline, position, request } = claimed;
   const end = monotonic() + CONFIRM_WITHIN;
   for (let { record, revision } = claimed; ;) {
     const next: Entitlement = {
@@ -280,7 +258,7 @@ async function confirm(
       claim: undefined,
       entitled: new Map([[member, position]]),
     };
-    const outcome = await attempt(() => store.write(next, revision, signal));
+    const outcome = await attempt(() => store.write(next, revision, signal, request));
     if (outcome?.kind === 'made') {
       onWritten({ kind: 'record', record: next, revision: outcome.revision });
       return;
@@ -288,6 +266,9 @@ async function confirm(
     if (monotonic() > end) throw new PgcmError('timed-out', 'etcd did not confirm the promotion in time');
     const reading = await attempt(() => store.read(signal));
     if (reading === undefined) continue;
+    if (outcome?.kind === 'refused' && reading.revision === revision) {
+      throw new PgcmError('conflict', 'the switchover has given up its request');
+    }
     ({ record, revision } = requireRecord(reading));
     // An earlier write succeeded, but etcd's response was lost.
     if (record.primary === member && record.timeline === timeline) {
@@ -305,15 +286,5 @@ async function confirm(
           'or as the member being promoted',
       );
     }
-  }
-}
-
-/** Returns undefined if etcd did not answer. The caller then tries again. */
-async function attempt<T>(work: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await work();
-  } catch (error) {
-    if (hasCode(error, 'unavailable', 'timed-out')) return undefined;
-    throw error;
   }
 }

@@ -38,6 +38,12 @@ const MAX_ETCD_SILENCE: Milliseconds = 5_000;
  */
 export const MAX_REPAIR_DELAY: Milliseconds = 2_000;
 
+/**
+ * How long the target of a handover may take for its promotion, before another member may try. The time must be long
+ * enough for a restart of pgcm on the target, and short enough for the old primary to return within the pause.
+ */
+const TARGET_PATIENCE: Milliseconds = 5_000;
+
 export interface SharedStateOptions {
   readonly member: string;
   readonly record: Pick<EntitlementStore, 'follow'>;
@@ -176,16 +182,24 @@ export class SharedState {
     this.#recalled = lastKnown?.system === this.#seen?.system ? lastKnown : undefined;
   }
 
-  /**
-   * The switchover request whose target is this member. A request counts only if it names the current primary and
-   * timeline.
-   */
-  get requested(): MoveRequest | undefined {
+  /** The switchover request, if it names the current primary and timeline. */
+  get move(): MoveRequest | undefined {
     const record = this.trusted;
     return this.#coordination?.moves.find(
-      ({ from, timeline, to }) =>
-        to === this.#options.member && from === record?.primary && timeline === record.timeline,
+      ({ from, timeline }) => from === record?.primary && timeline === record.timeline,
     );
+  }
+
+  /** The switchover request whose target is this member. */
+  get requested(): MoveRequest | undefined {
+    const { move } = this;
+    return move?.to === this.#options.member ? move : undefined;
+  }
+
+  /** Whether the primary may have shut down for `move`, and the target still has time to take over. */
+  get isMoveYoung(): boolean {
+    const limit = this.move?.handover;
+    return limit !== undefined && monotonic() - this.#moveSince < limit + TARGET_PATIENCE;
   }
 
   /**

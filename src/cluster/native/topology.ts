@@ -23,6 +23,7 @@ export function viewOf(known: NativeState): ClusterView {
     topology: {
       quorum: hasQuorum,
       provenRoutes: true,
+      handsOver: true,
       primary: findPrimary(known),
       members: members.map((member) =>
         memberOf(

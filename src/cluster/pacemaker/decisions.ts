@@ -2,7 +2,16 @@ import { decide, decisions, type Decision, type View } from '../native/decide.js
 import type { Order } from './agent-socket.js';
 
 /** `table` below reuses the decision table of native/decide.ts. It omits these rows, which Pacemaker handles itself. */
-const PACEMAKER_DECIDES = ['cut-off', 'frozen', 'no-cluster', 'requested', 'lost', 'incomplete'];
+const PACEMAKER_DECIDES = [
+  'cut-off',
+  'frozen',
+  'no-cluster',
+  'requested-away',
+  'requested',
+  'reserved',
+  'lost',
+  'incomplete',
+];
 
 /** A new cluster has no entitlement record in etcd yet. The members start as standbys, and then create the record. */
 const NEW_CLUSTER: Decision = {

@@ -21,7 +21,7 @@ import { follow, type ReadOptions } from '../client/watch.js';
 import { readMarker } from './change-marker.js';
 import { RecordReader } from './json-record.js';
 import { keys, movesPrefix } from './keys.js';
-import { lockPrefix, ownerOf } from './lock-key.js';
+import { lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { refuseNewer, whyNewer } from './stored-record.js';
 
@@ -104,12 +104,27 @@ export class EtcdCoordinationStore implements CoordinationStore {
     }
   }
 
-  async requestMove(move: MoveRequest, signal: AbortSignal): Promise<void> {
-    const key = folder.moves + move.id;
-    const [marker, lock] = await Promise.all([
+  async requestMove(
+    wanted: Omit<MoveRequest, 'lock'>,
+    signal: AbortSignal,
+    ready?: Promise<void>,
+  ): Promise<void> {
+    const key = folder.moves + wanted.id;
+    const [marker, owner] = await Promise.all([
       readMarker(this.#etcd, folder.movesMarker, signal),
-      this.#whileLocked(signal),
+      this.#lockOwner(signal),
+      ready,
     ]);
+    // A node can be so slow that the switchover has given up, but has not released the lock yet. Callers without an id
+    // of their own share one id, so a withdrawal does not bind them.
+    if (marker.withdrawn === wanted.id && owner !== undefined && parseHolder(owner.value)?.id === wanted.id) {
+      throw new PgcmError(
+        'refused',
+        `the switchover has already withdrawn its request to move the primary to ${wanted.to}`,
+      );
+    }
+    const move = owner === undefined ? wanted : { ...wanted, lock: owner.key };
+    const lock = owner === undefined ? [] : [{ key: owner.key, createRevision: owner.createRevision }];
     const compare = [marker.unchanged, ...lock, { key, modRevision: 0n }];
     const then = [{ put: key, value: moveRequest.stored(move) }, marker.write];
     if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
@@ -134,7 +149,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
     const withdrawn = new Set<string>();
     for (;;) {
       // Read the marker first. A request that arrives after the second read has then changed the marker.
-      const marker = await readMarker(this.#etcd, folder.movesMarker, signal);
+      const marker = await readMarker(this.#etcd, folder.movesMarker, signal, switchover);
       const { kvs } = await this.#etcd.getPrefix(folder.moves, signal);
       const wanted = kvs.filter(({ key }) => switchover === undefined || key === folder.moves + switchover);
       const known = wanted.filter((kv) => whyNewer(kv) === undefined);
@@ -162,12 +177,11 @@ export class EtcdCoordinationStore implements CoordinationStore {
     }
   }
 
-  /** The condition that the failover lock still has its current holder. Empty if nobody holds the lock. */
-  async #whileLocked(signal: AbortSignal): Promise<readonly Compare[]> {
+  /** The key of the holder of the failover lock, if there is one. */
+  async #lockOwner(signal: AbortSignal): Promise<KeyValue | undefined> {
     const { masterKey } = this.#options;
-    if (masterKey === undefined) return [];
-    const owner = ownerOf((await this.#etcd.getPrefix(lockPrefix(masterKey), signal)).kvs);
-    return owner === undefined ? [] : [{ key: owner.key, createRevision: owner.createRevision }];
+    if (masterKey === undefined) return undefined;
+    return ownerOf((await this.#etcd.getPrefix(lockPrefix(masterKey), signal)).kvs);
   }
 
   /**

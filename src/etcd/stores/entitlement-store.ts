@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import type { MoveRequest } from '../../domain/coordination.js';
 import {
   MEMBER_NAME,
   type Entitlement,
@@ -120,10 +121,10 @@ export class EtcdEntitlementStore implements EntitlementStore {
     record: Entitlement,
     expected: Revision,
     signal: AbortSignal,
-    request?: string,
+    request?: Pick<MoveRequest, 'id' | 'lock'>,
   ): Promise<EntitlementOutcome> {
-    const onlyIf: readonly Compare[] =
-      request === undefined ? [] : [{ key: movesPrefix + request, exists: true }];
+    const needed = [request && movesPrefix + request.id, request?.lock].filter((key) => key !== undefined);
+    const onlyIf = needed.map((key): Compare => ({ key, exists: true }));
     return this.#replace(record, expected, { onlyIf, also: [] }, signal);
   }
 

@@ -89,10 +89,21 @@ export function serialiseReport(report: MemberReport): string {
 export const moveRequest = new StoredRecord<MoveRequest>(
   'switchover request',
   4_096,
-  object({
-    id: id('The id of the switchover.'),
-    from: name('The primary at the time of the request.'),
-    timeline: count('The timeline of that primary.'),
-    to: name('The member that should become the primary.'),
-  }),
+  sparse(
+    object({
+      id: id('The id of the switchover.'),
+      from: name('The primary at the time of the request.'),
+      timeline: count('The timeline of that primary.'),
+      to: name('The member that should become the primary.'),
+      handover: count(
+        'How long the shutdown of the primary may take, in milliseconds. If this field is omitted, the promotion does not wait for a shutdown.',
+      ).optional(),
+      lock: text(
+        1_000,
+        'The key of the failover lock. Without this key, the request causes no promotion. Omitted if nobody held the lock.',
+      ).optional(),
+    }),
+    'handover',
+    'lock',
+  ),
 );

@@ -3,7 +3,6 @@ import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { barrierAround } from '../../domain/synchronous-names.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
@@ -18,9 +17,11 @@ import {
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
 import type { ServerOptions } from './options.js';
+import { isAlive, sendSignal } from './processes.js';
 import { promoteByFile } from './promote-file.js';
 import { checkFork, guardPromotion } from './promotion-guards.js';
 import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
+import { recoveryProcesses, untilStreamEnds } from './stream-end.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
@@ -67,13 +68,25 @@ const WAKE_STARTUP = `
 const FLUSH = `
   BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
 
+/** The old primary enforces the limit of its shutdown, and ends the stream. This margin covers its late start. */
+const SHUTDOWN_MARGIN: Milliseconds = 250;
+
+/** How often to wake the startup process during FIRST_POLL_DELAY. */
+const WAKE_INTERVAL: Milliseconds = 4;
+
+export interface Promotion {
+  readonly timeline: number;
+  /** How long to wait for the shutdown of the old primary. Undefined if it is lost, or has been stopped already. */
+  readonly shutdown?: Milliseconds | undefined;
+}
+
 /**
  * Promotes a running standby. Safe to retry: if the server is already a primary on `timeline`, only the steps after
  * pg_promote() run. See `Server.promote`.
  */
 export async function promote(
   options: ServerOptions,
-  timeline: number,
+  { timeline, shutdown }: Promotion,
   log: Log,
   signal: AbortSignal,
   spare?: Connection,
@@ -83,8 +96,14 @@ export async function promote(
     if (await guardPromotion(options, connection, log, on)) {
       await reserveTimelines(dataDirectory, timeline);
       await disableRestoreCommand(options, connection, log, on);
+      const processes = await recoveryProcesses(connection);
+      if (shutdown !== undefined) await untilStreamEnds(processes, shutdown + SHUTDOWN_MARGIN, on);
       await connection.query('SELECT pg_promote(false)');
-      await sleep(FIRST_POLL_DELAY, on);
+      // The stream has often just ended. Repeat PostgreSQL's own promotion signal, for the reason given at WAKE_STARTUP.
+      for (const end = monotonic() + FIRST_POLL_DELAY; monotonic() < end;) {
+        if ((await sleep(WAKE_INTERVAL, on)) === 'aborted') throw abortError(on, 'promoting PostgreSQL');
+        if (processes.startup && isAlive(processes.startup)) sendSignal(processes.startup.pid, 'SIGUSR2');
+      }
       await waitUntil(isPrimary, connection, Infinity, on);
     }
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
@@ -103,35 +122,6 @@ export async function promote(
   }
   await promoteByFile(options, timeline, PROMOTION_LIMIT, signal);
   return withConnection(local, PROMOTION_LIMIT, signal, work);
-}
-
-/** The delay between the promotion and the first checkpoint. It gives clients time to connect to the new primary. */
-const CHECKPOINT_DELAY: Milliseconds = 500;
-
-/** The longest time that `finishPromotion` waits for pgcm to unblock commits on the new primary. */
-const BARRIER_LIMIT: Milliseconds = 10_000;
-const BARRIER_POLL_INTERVAL: Milliseconds = 50;
-
-/**
- * Starts the first checkpoint after a promotion. pg_rewind needs it before it can use the new primary as its source.
- *
- * A new primary starts with a barrier: a value of synchronous_standby_names that no standby can satisfy, so all commits
- * wait (see synchronous-names.ts). pgcm removes the barrier once the promotion is confirmed in etcd. Commits continue
- * only after the checkpointer process has reloaded the setting. During a CHECKPOINT, the checkpointer is slow to
- * reload. So this function first waits for the removal of the barrier, and then starts the checkpoint.
- */
-export async function finishPromotion({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
-  if ((await sleep(CHECKPOINT_DELAY, signal)) === 'aborted') return;
-  await withConnection(local, Infinity, signal, async (connection, on) => {
-    const end = monotonic() + BARRIER_LIMIT;
-    const barrier = barrierAround([]);
-    for (;;) {
-      const [row] = await connection.query('SHOW synchronous_standby_names');
-      if (row?.['synchronous_standby_names'] !== barrier || monotonic() > end) break;
-      if ((await sleep(BARRIER_POLL_INTERVAL, on)) === 'aborted') return;
-    }
-    await connection.query('CHECKPOINT');
-  });
 }
 
 async function isPrimary(connection: Connection): Promise<boolean> {

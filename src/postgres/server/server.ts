@@ -24,12 +24,14 @@ import { ArchiveKeeper } from './archive-keeper.js';
 import { compare } from './compare.js';
 import { copy } from './copy.js';
 import { create, prepareRunning } from './create.js';
+import { firstCheckpoint } from './first-checkpoint.js';
 import { readFitness } from './fitness.js';
 import { follow } from './follow.js';
 import { capWalTimeouts, keepSettings } from './keep-settings.js';
+import { LocalOldPrimary } from './old-primary.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './processes.js';
-import { finishPromotion, promote } from './promote.js';
+import { promote } from './promote.js';
 import { hasWal, RecoveryWatch } from './recovery.js';
 import { start } from './start.js';
 import { whyDied } from './startup-log.js';
@@ -47,6 +49,7 @@ const LOOK_LIMIT: Milliseconds = 2_000;
 /** Starts, stops, promotes and repairs the local PostgreSQL. */
 export class PostgresServer implements Server {
   readonly archive: ArchiveKeeper;
+  readonly oldPrimary: LocalOldPrimary;
   readonly #options: ServerOptions;
   readonly #log: Log;
   /**
@@ -69,6 +72,7 @@ export class PostgresServer implements Server {
     this.#options = options;
     this.#log = log;
     this.archive = new ArchiveKeeper(options, log);
+    this.oldPrimary = new LocalOldPrimary(options, () => this.#finishing.abort());
     this.#spare = new SpareConnection(options.local);
     this.#checking = new KeptConnection(options.local, () => undefined);
     this.#recovery = new RecoveryWatch(options);
@@ -234,19 +238,19 @@ export class PostgresServer implements Server {
     this.#spare.keep();
   }
 
-  async promote(timeline: number, signal: AbortSignal): Promise<bigint> {
+  async promote(timeline: number, signal: AbortSignal, shutdown?: Milliseconds): Promise<bigint> {
     const position = await this.archive.during(() =>
-      promote(this.#options, timeline, this.#log, signal, this.#spare.take()),
+      promote(this.#options, { timeline, shutdown }, this.#log, signal, this.#spare.take()),
     );
     this.#finishing.abort();
     this.#finishing = new AbortController();
-    void this.#finish(this.#finishing.signal);
+    void this.#finish(shutdown !== undefined, this.#finishing.signal);
     return position;
   }
 
-  async #finish(signal: AbortSignal): Promise<void> {
+  async #finish(wasHandedOver: boolean, signal: AbortSignal): Promise<void> {
     try {
-      await finishPromotion(this.#options, signal);
+      await firstCheckpoint(this.#options, wasHandedOver, signal);
     } catch (error) {
       if (signal.aborted) return;
       this.#log.warn(

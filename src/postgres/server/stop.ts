@@ -44,6 +44,36 @@ export async function stop(
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
 }
 
+/** After the shutdown checkpoint, the archiver gets this long. pgcm archives the rest after the next start. */
+const ARCHIVER_LIMIT: Milliseconds = 2_000;
+
+/**
+ * Stops a primary for a handover. See `OldPrimary.shutDown`.
+ * @param senders walsenders that may be terminated. PostgreSQL writes the shutdown checkpoint only after each walsender
+ * has sent what it has, so one receiver that does not read would use up the limit.
+ */
+export async function stopWithin(
+  options: ServerOptions,
+  limit: Milliseconds,
+  senders: readonly DataProcess[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { dataDirectory, binDir, local } = options;
+  const postmaster = await findPostmaster(dataDirectory);
+  if (postmaster !== undefined) {
+    sendSignal(postmaster.pid, 'SIGINT');
+    const end = monotonic() + limit;
+    await untilGone(postmaster, limit / 4, signal);
+    for (const { pid } of senders.filter(isAlive)) sendSignal(pid, 'SIGTERM');
+    await untilGone(postmaster, end - monotonic(), signal);
+  }
+  const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  const isClean = state === 'shut down';
+  if (postmaster !== undefined && isClean) await untilGone(postmaster, ARCHIVER_LIMIT, signal);
+  await stop(options, 'immediate', signal);
+  return isClean;
+}
+
 async function untilGone(
   postmaster: DataProcess,
   limit: Milliseconds,

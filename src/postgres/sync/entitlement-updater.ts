@@ -45,6 +45,8 @@ export interface EntitlementUpdaterOptions {
   readonly standbyHosts?: StandbyHostCheck | undefined;
   /** Asks for the next `turn()` at once. */
   readonly onHostLost: () => void;
+  /** The standby that a switchover wants as its target, if any. */
+  readonly preferred: () => string | undefined;
   readonly standbys: Standbys;
   /**
    * The revision of the record that synchronous_standby_names last matched, or undefined after a write in doubt. It
@@ -167,6 +169,7 @@ export class EntitlementUpdater {
         now,
       ),
       couldTakeOver,
+      preferred: this.#options.preferred(),
       candidates: standbys.candidates(look, now),
       wanted,
       strict,

@@ -76,6 +76,7 @@ export class ReplicationManager implements Service {
   #standbys: Standbys | undefined;
   readonly #matched: EntitlementUpdaterOptions['matched'] = { revision: undefined };
   #self = '';
+  #preferred: string | undefined;
   /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
   #manages = false;
@@ -129,6 +130,11 @@ export class ReplicationManager implements Service {
    */
   get held(): Milliseconds {
     return this.#log.held;
+  }
+
+  /** Makes this standby synchronous, if necessary in place of another one. Undefined ends the preference. */
+  prefer(member: string | undefined): void {
+    this.#preferred = member;
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -256,6 +262,7 @@ export class ReplicationManager implements Service {
       self: this.#self,
       standbys: this.#standbys,
       matched: this.#matched,
+      preferred: () => this.#preferred,
       log: this.#log,
       onHostLost: () => this.#hostLost.now(),
       onWritten: (own) => this.#onRecord(own),

@@ -1,11 +1,13 @@
+import { notice } from '../../checks/findings/finding.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import { reportedSteps } from '../../domain/switchover.js';
+import { reportedSteps, type Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type Step } from '../pipeline.js';
+import { handsOver } from './catch-up.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
@@ -28,16 +30,27 @@ export const rejoin: Step<SwitchoverContext> = withStepTimeout({
   async run(context, signal) {
     const { log, options, move } = context;
     if (options.rejoinTimeout === 'skip' || move.kind !== 'done') return;
-    const { primary: old } = planOf(context);
+    const { primary: old, timeline } = planOf(context);
     const api = apiOf(context, old);
-    const order = { primary: move.target, timeout: options.rejoinTimeout };
+    const order = { primary: move.target, timeline: timeline + 1, timeout: options.rejoinTimeout };
     const outcome = await retryRequest(signal, () => api.rejoin(order, mandateOf(context), signal));
     if (outcome.kind === 'streaming') {
       const fields = { node: old, already: outcome.already };
       log.info(events.clientsRejoin, fields, 'the old primary is a streaming standby');
+      if (handsOver(context) && outcome.wasClean !== true)
+        context.findings = [...context.findings, forced(old)];
       return;
     }
     const run = outcome.commands.length === 0 ? '' : `; run: ${outcome.commands.join(' && ')}`;
     throw new PgcmError('refused', `${old} was not brought back as a standby: ${outcome.why}${run}`);
   },
 });
+
+function forced(old: string): Finding {
+  return notice(
+    'forced-handover',
+    old,
+    'this member did not shut down within handover-timeout, so it was stopped immediately. No commit is lost, but members may have needed a repair',
+    'if its disk is slow, raise handover-timeout',
+  );
+}

@@ -1,0 +1,62 @@
+import { switchoverTarget } from '../../domain/cluster.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/clock.js';
+import { sleep } from '../../util/deadline.js';
+import { formatDuration } from '../../util/durations.js';
+import type { SwitchoverContext } from '../context.js';
+import { inspectionTimeout } from '../examine.js';
+import { apiOf } from '../nodes.js';
+import { withStepTimeout, type Step } from '../pipeline.js';
+import { handsOver } from './catch-up.js';
+
+const POLL_INTERVAL: Milliseconds = 100;
+
+/** Waits until a standby may be promoted again. Until then, the cluster would not survive the loss of the primary. */
+export const protect: Step<SwitchoverContext> = withStepTimeout({
+  name: 'protect',
+  cleanup: true,
+  describe(context) {
+    const { rejoinTimeout: timeout } = context.options;
+    if (!handsOver(context)) return 'skipped, because the cluster manager chooses the next standby';
+    if (timeout === 'skip') return 'skipped, because no-rejoin is set';
+    return `wait up to ${formatDuration(timeout)} until a standby may be promoted again`;
+  },
+  timeout: (context) => limitOf(context) + inspectionTimeout(context.options),
+  async run(context, signal) {
+    const { move } = context;
+    const limit = limitOf(context);
+    if (limit === 0 || move.kind !== 'done') return;
+    const { name } = move.target;
+    const end = monotonic() + limit;
+    for (;;) {
+      const why = await whyUnprotected(context, name, signal);
+      if (why === undefined) return;
+      if (monotonic() > end || (await sleep(POLL_INTERVAL, signal)) === 'aborted') {
+        throw new PgcmError(
+          'timed-out',
+          `after ${formatDuration(limit)}, ${why}. Until a standby may be promoted, the loss of ${name} causes an outage. Run: pgcm status`,
+        );
+      }
+    }
+  },
+});
+
+function limitOf(context: SwitchoverContext): Milliseconds {
+  const { rejoinTimeout: timeout } = context.options;
+  return timeout === 'skip' || !handsOver(context) ? 0 : timeout;
+}
+
+async function whyUnprotected(
+  context: SwitchoverContext,
+  primary: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  try {
+    const { manager } = await apiOf(context, primary).inspect(inspectionTimeout(context.options), signal);
+    if (manager !== undefined && switchoverTarget(manager.topology) !== undefined) return undefined;
+    return `no standby of ${primary} has every commit`;
+  } catch (error) {
+    return `${primary} does not say whether a standby has every commit: ${describeError(error)}`;
+  }
+}

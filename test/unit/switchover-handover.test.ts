@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict';
+import { beforeEach, describe, it } from 'node:test';
+import type { Member } from '../../src/domain/cluster.js';
+import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { FakeCluster } from '../fakes/switchover.js';
+
+describe('a switchover in a cluster that hands over', () => {
+  let cluster: FakeCluster;
+  let change: (member: Member) => Member;
+  beforeEach(() => {
+    cluster = new FakeCluster();
+    cluster.rejoined = { kind: 'streaming', already: false, wasClean: true };
+    change = (member) => member;
+    for (const name of cluster.names) {
+      cluster.inspections.set(name, ({ manager = assert.fail(), ...found }) => ({
+        ...found,
+        manager: {
+          ...manager,
+          topology: { ...manager.topology, handsOver: true, members: manager.topology.members.map(change) },
+        },
+      }));
+    }
+  });
+
+  it('prepares the target before it pauses anybody', async () => {
+    const { status, findings } = await run(cluster);
+    assert.deepEqual([status, findings], [0, []]);
+    assert.ok(order(cluster).includes('prepare'));
+    assert.ok(order(cluster).indexOf('prepare') < order(cluster).indexOf('pause'));
+  });
+
+  it('pauses nobody if the target is still replaying, unless it is forced', async () => {
+    cluster.targetState = 'replaying';
+    const { status, message, pause } = await run(cluster);
+    assert.deepEqual([status, pause, cluster.primary, leftovers(cluster)], [4, 0, 'pg01', nothing]);
+    assert.match(message, /pg02 is still replaying WAL.*no client was paused/);
+    assert.equal((await run(cluster, cluster.context({ force: true }))).status, 0);
+  });
+
+  it('accepts an asynchronous standby only if it is named, and does not force one that stays asynchronous', async () => {
+    cluster.targetState = 'not-synchronous';
+    const { status, message } = await run(cluster, cluster.context({ to: 'pg03', force: true }));
+    assert.equal(status, 4);
+    assert.match(message, /pg03 is still not a synchronous standby/);
+    cluster.targetState = 'ready';
+    assert.equal((await run(cluster, cluster.context({ to: 'pg03' }))).status, 0);
+    assert.equal(cluster.primary, 'pg03');
+    assert.equal((await run(cluster)).to?.name, 'pg02');
+  });
+
+  it('is not refused because a standby other than the target does not answer the primary', async () => {
+    const handsOver = cluster.inspections.get('pg01') ?? assert.fail();
+    cluster.inspections.set('pg01', ({ postgres = assert.fail(), ...found }) => {
+      const senders = postgres.senders.map((one) =>
+        one.name === 'pg03' ? { ...one, stale: 'it hangs' } : one,
+      );
+      return handsOver({ ...found, postgres: { ...postgres, senders } });
+    });
+    assert.equal((await run(cluster, cluster.context({ to: 'pg03' }))).status, 3);
+    const { status, findings } = await run(cluster);
+    assert.deepEqual(
+      [status, findings.map(({ kind, weight }) => [kind, weight])],
+      [0, [['stale-walsender', 'notice']]],
+    );
+  });
+
+  it('says if the old primary did not shut down cleanly', async () => {
+    cluster.rejoined = { kind: 'streaming', already: false };
+    const { status, findings } = await run(cluster);
+    assert.deepEqual(
+      [status, findings.map(({ kind, subject }) => [kind, subject])],
+      [0, [['forced-handover', 'pg01']]],
+    );
+  });
+
+  it('is no success while no standby may be promoted', async () => {
+    change = (member) => (cluster.primary === 'pg01' ? member : { ...member, syncState: 'async' });
+    const { status, message } = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
+    assert.equal(status, 6);
+    assert.match(message, /protect: .*no standby of pg02 has every commit/);
+  });
+
+  it('lets the clients continue as soon as the old primary has taken over again', async () => {
+    cluster.onMove = () => void (cluster.timeline += 2);
+    const { status, message } = await run(cluster, cluster.context({ promoteTimeout: 3_600_000 }));
+    assert.deepEqual([status, leftovers(cluster)], [5, nothing]);
+    assert.match(
+      message,
+      /pg02 did not take over, and pg01 has become the primary again.*pg01 accepts writes now/,
+    );
+  });
+});

@@ -29,7 +29,7 @@ export async function plugIn(host: string, address: string, pid: number, connect
  * Derives the MAC address from the IP address, so that a host has the same MAC address after a reboot. Otherwise, the
  * ARP caches of the other hosts would be wrong for up to 45 s.
  */
-function macOf(address: string): string {
+export function macOf(address: string): string {
   const bytes = address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0'));
   return ['02', '00', ...bytes].join(':');
 }

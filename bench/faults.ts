@@ -6,36 +6,44 @@ import { rebuild } from '../playground/rejoin.js';
 import { waitUntilHealthy } from './cluster.js';
 import { machineClock } from './clock.js';
 
-export const faultNames = ['power', 'postgres', 'cut'] as const;
+export const faultNames = ['power', 'postgres', 'cut', 'standby'] as const;
 export type FaultName = (typeof faultNames)[number];
 
 export interface Fault {
   /** Describes the failure in the output of the benchmark. */
   readonly words: string;
+  /** The role of the node that fails. */
+  readonly victim: 'primary' | 'sync';
   /** Prepares the failure. The preparation may take time. @returns a function that causes the failure immediately */
-  prepare(playground: Playground, primary: HostStatus): Promise<() => Promise<void>>;
+  prepare(playground: Playground, victim: HostStatus): Promise<() => Promise<void>>;
   /** Repairs the host as an administrator would, so that the node can rejoin the cluster. */
   repairHost(playground: Playground, lost: HostStatus, signal: AbortSignal): Promise<void>;
 }
 
 const fencedWithinMs = 60_000;
 
-export const faults: Readonly<Record<FaultName, Fault>> = {
-  power: {
-    words: 'power loss of the host',
-    prepare: (playground, { name }) => Promise.resolve(() => playground.kill(name)),
-    repairHost: async (playground, lost, signal) => {
-      await untilFenced(playground, lost.name, signal);
-      await playground.start(lost.name);
-    },
+const power: Fault = {
+  words: 'power loss of the host',
+  victim: 'primary',
+  prepare: (playground, { name }) => Promise.resolve(() => playground.kill(name)),
+  repairHost: async (playground, lost, signal) => {
+    await untilFenced(playground, lost.name, signal);
+    await playground.start(lost.name);
   },
+};
+
+export const faults: Readonly<Record<FaultName, Fault>> = {
+  power,
+  standby: { ...power, words: "power loss of the synchronous standby's host", victim: 'sync' },
   postgres: {
     words: 'postmaster killed with SIGKILL',
+    victim: 'primary',
     prepare: killPostmaster,
     repairHost: () => Promise.resolve(),
   },
   cut: {
     words: 'network cable of the host unplugged',
+    victim: 'primary',
     prepare: (playground, { name }) => Promise.resolve(() => playground.cut(name)),
     repairHost: async (playground, lost, signal) => {
       await untilFenced(playground, lost.name, signal);

@@ -1,6 +1,6 @@
 /**
- * Takes the primary down while clients are writing, and records what the clients see. Meanwhile, each node is watched
- * by a prober: a program that repeatedly checks whether the node accepts writes.
+ * Takes the primary or its synchronous standby down while clients are writing, and records what the clients see.
+ * Meanwhile, each node is watched by a prober: a program that repeatedly checks whether the node accepts writes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
@@ -25,9 +25,9 @@ import {
 
 export interface LossOptions {
   readonly fault: FaultName;
-  /** The number of clients. They use all PgBouncers except the one on the primary's host. */
+  /** The number of clients. They use all PgBouncers except the one on the host that fails. */
   readonly clients: number;
-  /** Whether to move the etcd leader to the primary's host before the failure. */
+  /** Whether to move the etcd leader to the host that will fail. */
   readonly leadsEtcd: boolean;
   /** How long the clients write before the failure, and again after the recovery. */
   readonly leadMs: number;
@@ -38,9 +38,9 @@ export interface LossResult extends ClientsView {
   readonly before: Roles;
   /** The start time and the end time of the fault injection. */
   readonly faultTime: { readonly from: number; readonly to: number };
-  /** The new primary. */
+  /** The primary after the failure. */
   readonly primary: HostStatus;
-  /** The time at which the new primary accepted its first write. */
+  /** The time at which this primary acknowledged its first write after the failure. */
   readonly writable: number;
   readonly targets: readonly Target[];
   /** The row ids that exist on the new primary. */
@@ -70,9 +70,11 @@ const recoveredWithinMs = 90_000;
 export async function loseUnderLoad(playground: Playground, options: LossOptions): Promise<LossResult> {
   const { signal } = options;
   const before = await rolesOf(playground);
+  const fault = faults[options.fault];
+  const lost = before[fault.victim];
   await makeTables(playground, before.primary.name);
   const bouncers = await playground.hostsWith('proxy');
-  const survivors = bouncers.filter(({ name }) => name !== before.primary.name);
+  const survivors = bouncers.filter(({ name }) => name !== lost.name);
   const targets = spreadClients(survivors, options.clients);
   const nodes = await playground.hosts('postgres');
   const probers: Probers = new Map(
@@ -86,13 +88,17 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
       prober.reached(name === before.primary.name ? 'writable' : 'recovery', signal),
     );
     await Promise.all([...states, load.reached('started', signal)]);
-    const strike = await faults[options.fault].prepare(playground, before.primary);
+    const strike = await fault.prepare(playground, lost);
     await delay(options.leadMs, undefined, { signal });
-    if (options.leadsEtcd) await leadOn(playground, before.primary);
+    if (options.leadsEtcd) await leadOn(playground, lost);
     const from = machineClock();
     await strike();
     const faultTime = { from, to: machineClock() };
-    const { node, at } = await waitForClients(load, probers, faultTime.from, options);
+    // A primary that loses its standby stays writable for its prober. Only the clients notice that commits wait.
+    const findWritable = (): Writable | undefined =>
+      firstWritable(probers, faultTime.from) ??
+      (fault.victim === 'sync' ? firstCommit(before.primary, load.records, faultTime.to) : undefined);
+    const { node, at } = await waitForClients(load, findWritable, options);
     await delay(options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
     await Promise.all([...probers.values()].map((prober) => prober.stop(5_000)));
@@ -101,8 +107,8 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
       present: await idsOnNode(playground, node.name),
       fencing: await fencingOf(
         playground,
-        nodes.map(({ name }) => name).filter((name) => name !== before.primary.name),
-        before.primary.name,
+        nodes.map(({ name }) => name).filter((name) => name !== lost.name),
+        lost.name,
       ),
       daemons: await daemonLines(playground, { started: faultTime.from, ended: machineClock() }),
     };
@@ -118,13 +124,12 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
  */
 async function waitForClients(
   load: InsideProgram<LoadRecord>,
-  probers: Probers,
-  since: number,
+  findWritable: () => Writable | undefined,
   { clients, signal }: LossOptions,
 ): Promise<Writable> {
   const deadline = machineClock() + recoveredWithinMs;
   for (;;) {
-    const writable = firstWritable(probers, since);
+    const writable = findWritable();
     const answered = writable === undefined ? 0 : answeredSince(load.records, writable.at).size;
     if (writable !== undefined && answered === clients) return writable;
     if (machineClock() > deadline) {
@@ -144,6 +149,16 @@ function firstWritable(probers: Probers, since: number): Writable | undefined {
     return record?.kind === 'writable' ? [{ node, at: record.at }] : [];
   });
   return found.sort((one, other) => one.at - other.at)[0];
+}
+
+/** The first acknowledgement of a statement that was sent after `since`. */
+export function firstCommit(
+  node: HostStatus,
+  records: readonly LoadRecord[],
+  since: number,
+): Writable | undefined {
+  const record = records.find((one) => one.kind === 'ack' && one.sent > since);
+  return record?.kind === 'ack' ? { node, at: record.done } : undefined;
 }
 
 /** The clients that sent a statement after `since` and got an acknowledgement for it. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { LossResult } from '../../bench/lose.js';
+import { firstCommit, type LossResult } from '../../bench/lose.js';
 import { lossFigures, lossEvents, summariseLosses } from '../../bench/loss-figures.js';
 import { fencingIn } from '../../bench/fencing.js';
 import { mostPerClient } from '../../bench/measure.js';
@@ -46,6 +46,14 @@ function loss(changes: Partial<LossResult> = {}): LossResult {
     ...changes,
   };
 }
+
+describe('the benchmark for the loss of a standby', () => {
+  it('does not take a statement that was sent before the failure as a sign of recovery', () => {
+    const early = ack(0, 1, 995, 1_012);
+    assert.equal(firstCommit(pg('pg01'), [early], 1_010), undefined);
+    assert.equal(firstCommit(pg('pg01'), [early, ack(0, 2, 1_013, 1_600)], 1_010)?.at, 1_600);
+  });
+});
 
 describe('the benchmark results for the loss of a primary', () => {
   it('divide the write stall into two parts: the time that the cluster manager needed, and the overhead', () => {

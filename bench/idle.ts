@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
 import type { HostStatus } from '../playground/protocol.js';
+import { inTurn, type Benchmark } from './benchmark.js';
 import { parseStat, usageOf, type Usage } from './process-tree.js';
 
 /** Averages over all hosts and the whole measurement. Memory is in MB (10^6 bytes). */
@@ -36,7 +37,17 @@ interface Sample {
 
 const sampleEveryMs = 5_000;
 
-export async function benchIdle(playground: Playground, options: IdleOptions): Promise<IdleReport> {
+export function idleBenchmark(options: IdleOptions): Benchmark<IdleReport, IdleReport> {
+  return {
+    measure: (playground, { numbers }) => inTurn(numbers, () => measure(playground, options)),
+    report: (runs) => ({
+      supervise: meanCost(runs.map(({ supervise }) => supervise)),
+      proxy: meanCost(runs.map(({ proxy }) => proxy)),
+    }),
+  };
+}
+
+async function measure(playground: Playground, options: IdleOptions): Promise<IdleReport> {
   const { settleSeconds, seconds, print, signal } = options;
   print(`waiting for ${settleSeconds} s, so that the cluster can become idle`);
   await delay(settleSeconds * 1_000, undefined, { signal });
@@ -99,6 +110,10 @@ function cost(samples: readonly Sample[], daemon: Daemon, print: (line: string) 
     );
     return found;
   });
+  return meanCost(costs);
+}
+
+function meanCost(costs: readonly Cost[]): Cost {
   return {
     rss_mb: rounded(mean(costs.map(({ rss_mb }) => rss_mb))),
     cpu_s_per_min: rounded(mean(costs.map(({ cpu_s_per_min }) => cpu_s_per_min))),

@@ -1,6 +1,7 @@
-/** `bench loss`: how long clients wait when the primary fails, and how much of this time is due to pgcm. */
+/** `bench loss`: how long clients wait when a node fails, and how much of this time is due to pgcm. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
+import { inTurn, type Benchmark } from './benchmark.js';
 import { repairCluster } from './cluster.js';
 import { faults, restore, type FaultName } from './faults.js';
 import { distinctFailures, type Figures } from './figures.js';
@@ -11,9 +12,8 @@ import { rateWarnings } from './under-load.js';
 
 export interface LossBenchOptions {
   readonly fault: FaultName;
-  readonly runs: number;
   readonly clients: number;
-  /** Whether to move the etcd leader to the primary's host before each failure. */
+  /** Whether to move the etcd leader to the host that will fail. */
   readonly leadsEtcd: boolean;
   readonly breakdown: boolean;
   readonly print: (line: string) => void;
@@ -34,21 +34,24 @@ export interface LossReport extends Figures {
 
 const leadMs = 3_000;
 /**
- * The delay between runs. After the failed host is restored, its etcd member needs time to catch up, and Pacemaker
+ * The delay before each run. After a host has booted, its etcd member needs time to catch up, and Pacemaker
  * needs time to probe the resources on that host.
  */
 const calmMs = 5_000;
 
-export async function benchLoss(playground: Playground, options: LossBenchOptions): Promise<LossReport> {
-  const { fault, runs, clients, print, signal } = options;
-  await repairCluster(playground, signal);
-  const figures: LossFigures[] = [];
-  for (let number = 1; number <= runs; number++) {
-    figures.push(await measure(playground, options, number));
-    if (number < runs) await delay(calmMs, undefined, { signal });
-  }
-  print(`${runs} runs: ${faults[fault].words}`);
-  return { bench: 'loss', fault, clients, ...summariseLosses(figures) };
+export function lossBenchmark(options: LossBenchOptions): Benchmark<LossFigures, LossReport> {
+  const { fault, clients, print, signal } = options;
+  return {
+    async measure(playground, { numbers }) {
+      await repairCluster(playground, signal);
+      print(`the failure: ${faults[fault].words}`);
+      return inTurn(numbers, async (number) => {
+        await delay(calmMs, undefined, { signal });
+        return measure(playground, options, number);
+      });
+    },
+    report: (runs) => ({ bench: 'loss', fault, clients, ...summariseLosses(runs) }),
+  };
 }
 
 async function measure(
@@ -59,12 +62,11 @@ async function measure(
   const result = await loseUnderLoad(playground, { fault, clients, leadsEtcd, leadMs, signal });
   const { before, primary } = result;
   const figures = lossFigures(result);
-  print(
-    `run ${number}: ${before.primary.name} was lost, ${primary.name} is the new primary: ${describeRun(figures)}`,
-  );
+  const lost = before[faults[fault].victim];
+  print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
   for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures)]) print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
-  await restore(playground, fault, before.primary, primary, signal);
+  await restore(playground, fault, lost, primary, signal);
   return figures;
 }
 

@@ -13,7 +13,7 @@ export interface Window {
  * Finds the longest period in which no write was acknowledged. The period from the last write to the end of the window
  * also counts. Without this rule, a cluster that never recovered would look good.
  */
-export function longestGap(acks: readonly Ack[], { from, to }: Window): Window {
+export function longestGap(acks: readonly Pick<Ack, 'done'>[], { from, to }: Window): Window {
   const times = acks.map(({ done }) => done).filter((at) => at > from && at < to);
   const marks = [from, ...times.sort((a, b) => a - b), to];
   const gaps = marks.slice(1).map((mark, index) => ({ from: marks[index] ?? from, to: mark }));

@@ -29,7 +29,7 @@ const endTimeoutMs = 5_000;
 export async function initialise(
   playground: Playground,
   primary: HostStatus,
-  { scale }: PgbenchOptions,
+  { scale }: Pick<PgbenchOptions, 'scale'>,
 ): Promise<void> {
   if ((await scaleOf(playground, primary)) === scale) return;
   const program = `${playground.postgres.programs}/pgbench`;
@@ -100,8 +100,13 @@ export class Pgbench {
   #read(line: string): void {
     const transactions = readProgress(line);
     if (transactions !== undefined) this.#transactions += transactions;
-    else if (/\b(error|aborted|fatal|failed):?\b/i.test(line)) this.#errors.push(line);
+    else if (isComplaint(line)) this.#errors.push(line);
   }
+}
+
+/** Whether a line of pgbench's output reports an error. */
+export function isComplaint(line: string): boolean {
+  return /\b(error|aborted|fatal|failed):?\b/i.test(line);
 }
 
 /** The number of transactions in a progress line. pgbench prints one such line per second. */

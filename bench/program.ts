@@ -60,6 +60,13 @@ export function wholeNumber(option: string, text: string, least: number): number
   throw new UsageError(`--${option}: '${text}' is not a whole number of at least ${least}`);
 }
 
+/** Reads a time such as `2ms` or `0.5ms`. @throws UsageError unless it is more than 0 and less than 1000 ms */
+export function milliseconds(option: string, text: string): number {
+  const ms = Number(/^(\d{1,3}(?:\.\d+)?)ms$/.exec(text)?.[1]);
+  if (ms > 0) return ms;
+  throw new UsageError(`--${option}: '${text}' is not a time between 0 and 1000 ms, such as 2ms`);
+}
+
 /** @throws UsageError unless the text is a regular expression */
 export function regularExpression(text: string): RegExp {
   try {

@@ -82,6 +82,15 @@ export interface ProbeConfig {
   readonly intervalMs: number;
 }
 
+export interface HandoverConfig {
+  /** The folder with the programs of PostgreSQL. */
+  readonly programs: string;
+  readonly runs: number;
+}
+
+/** `ms`: the time from the request for a fast shutdown until the former standby has acknowledged a write. */
+export type HandoverRecord = { readonly kind: 'handover'; readonly ms: number } | { readonly kind: 'ended' };
+
 /** Settings for a group of simulated proxies. The proxies are numbered from `first` to `end` - 1. */
 export interface ProxiesConfig {
   readonly first: number;

@@ -29,13 +29,17 @@ export interface Spread {
 export interface SwitchOptions {
   /** The groups of clients. Each group specifies its number of clients and the PgBouncers that they use. */
   readonly spread: readonly Spread[];
-  /** How long the clients write before `pgcm failover` starts. They write for just as long after it exits. */
+  /** How long the clients write before `pgcm failover` starts. */
   readonly leadMs: number;
+  /** How long they write after it exits. The default is `leadMs`. */
+  readonly afterMs?: number;
   readonly format: 'json' | 'logfmt';
   /** More flags for `pgcm failover`. */
   readonly flags?: readonly string[];
   /** Starts an extra workload. The workload starts before the clients and stops after them. */
   readonly extraLoad?: (roles: Roles) => Promise<{ stop(): Promise<void> }>;
+  /** Runs immediately before `pgcm failover` starts. */
+  readonly beforeCommand?: () => Promise<void>;
   readonly onLog?: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -71,8 +75,10 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
   try {
     await Promise.all([prober.reached('recovery', signal), load.reached('started', signal)]);
     await delay(options.leadMs, undefined, { signal });
-    const command = await runFailover(playground, await commandHost(playground, before), options);
-    await delay(options.leadMs, undefined, { signal });
+    const host = await commandHost(playground, before);
+    await options.beforeCommand?.();
+    const command = await runFailover(playground, host, options);
+    await delay(options.afterMs ?? options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
     await prober.stop(5_000);
     await extraLoad?.stop();

@@ -1,40 +1,29 @@
 /** `bench switchover`: how long clients wait during a planned switchover, and how much of this time is due to pgcm. */
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../playground/client.js';
-import { milestonesOf, events, summariseIntervals, type Milestones } from './breakdown.js';
-import { repairCluster, waitUntilHealthy, type Roles } from './cluster.js';
-import { messageOf } from '../playground/errors.js';
-import {
-  distinctFailures,
-  everyTarget,
-  figuresOf,
-  describeRun,
-  summarise,
-  type Figures,
-  type RunFigures,
-} from './figures.js';
-import type { Spread } from './measure.js';
+import { native } from '../playground/clusters/native.js';
+import { inTurn, runNumbers, type Benchmark } from './benchmark.js';
+import { repairCluster, type Roles } from './cluster.js';
+import { spread, type Spread } from './measure.js';
 import { addCounts, initialise, Pgbench, type PgbenchCounts, type PgbenchOptions } from './pgbench.js';
+import { plainHandovers } from './plain-handover.js';
 import { withProxies } from './proxies.js';
-import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
-import { rateWarnings } from './under-load.js';
+import {
+  measureSwitchover,
+  seriesOf,
+  type Run,
+  type Series,
+  type SwitchoverOptions,
+} from './switchover-run.js';
 
-export interface SwitchoverOptions {
-  readonly runs: number;
-  /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
-  readonly clients: number;
-  readonly breakdown: boolean;
-  readonly print: (line: string) => void;
-  readonly signal: AbortSignal;
+export interface SwitchoverReport extends Series {
+  readonly bench: 'switchover';
+  /** In a native cluster: how long PostgreSQL alone needs for a clean handover. */
+  readonly postgres_handover_ms?: Spread;
 }
 
-/** The results of several runs of the same kind. */
-export interface Series extends Figures {
-  /** With `--breakdown`: how long each phase of a switchover took. */
-  readonly breakdown?: Readonly<Record<string, Spread>>;
-}
+type IdleRun = Run & { readonly handover: number | undefined };
 
-export type SwitchoverReport = { readonly bench: 'switchover' } & Series;
+type SeriesOptions = SwitchoverOptions & { readonly runs: number };
 
 export type PgbenchSeries = Series & { readonly pgbench: PgbenchCounts };
 
@@ -57,25 +46,25 @@ export interface ProxiesReport {
   readonly growth_ms: number;
 }
 
-/** The exit status of `pgcm failover` when a check refuses the switchover. */
-const refused = 3;
-const maxAttempts = 3;
-const retryMs = 5_000;
-const leadMs = 3_000;
-/**
- * How long to wait until the cluster is healthy again. `pgcm failover` exits as soon as the old primary streams as a
- * standby, but Pacemaker takes a few more seconds to notice.
- */
-const rejoinMs = 20_000;
-/** How long pgbench runs before the switchover, so that a checkpoint has something to write. */
-const dirtyingMs = 10_000;
-
-export async function benchSwitchover(
-  playground: Playground,
-  options: SwitchoverOptions,
-): Promise<SwitchoverReport> {
-  await repairCluster(playground, options.signal);
-  return { bench: 'switchover', ...(await measureSeries(playground, options, '')) };
+export function switchoverBenchmark(options: SwitchoverOptions): Benchmark<IdleRun, SwitchoverReport> {
+  return {
+    async measure(playground, { numbers, isOtherBuild }) {
+      await repairCluster(playground, options.signal);
+      const runs = await inTurn(numbers, (number) => measureSwitchover(playground, options, String(number)));
+      // The hosts see only the build that they run, and another build may lack the measuring program.
+      const isWanted = playground.cluster === native && !isOtherBuild;
+      const handovers = isWanted ? await plainHandovers(playground, runs.length, options) : [];
+      return runs.map((run, index) => ({ ...run, handover: handovers[index] }));
+    },
+    report(runs) {
+      const handovers = runs.flatMap(({ handover }) => handover ?? []);
+      return {
+        bench: 'switchover',
+        ...seriesOf(runs, options),
+        ...(handovers.length > 0 ? { postgres_handover_ms: spread(handovers) } : {}),
+      };
+    },
+  };
 }
 
 /**
@@ -84,7 +73,7 @@ export async function benchSwitchover(
  */
 export async function benchWithPgbench(
   playground: Playground,
-  options: SwitchoverOptions,
+  options: SeriesOptions,
   pgbench: PgbenchOptions,
 ): Promise<PgbenchReport> {
   await repairCluster(playground, options.signal);
@@ -126,9 +115,7 @@ class PgbenchRuns {
       await initialise(playground, primary, pgbench);
       return (load = await Pgbench.start(playground, sync, pgbench));
     };
-    this.#runs.push(
-      await measure(playground, options, title, { flags: this.flags, leadMs: dirtyingMs, extraLoad }),
-    );
+    this.#runs.push(await measureSwitchover(playground, options, title, { flags: this.flags, extraLoad }));
     if (load === undefined) throw new Error('pgbench was not started');
     this.#counts.push(load.counts);
     options.print(`  pgbench: ${load.counts.transactions} transactions, ${load.counts.errors} errors`);
@@ -143,7 +130,7 @@ class PgbenchRuns {
 /** Runs the benchmark twice: first on the cluster as it is, then with additional proxies. */
 export async function benchWithProxies(
   playground: Playground,
-  options: SwitchoverOptions,
+  options: SeriesOptions,
   proxies: number,
 ): Promise<ProxiesReport> {
   await repairCluster(playground, options.signal);
@@ -160,108 +147,9 @@ export async function benchWithProxies(
   };
 }
 
-interface Run {
-  readonly figures: RunFigures;
-  readonly milestones: Milestones;
-}
-
-async function measureSeries(
-  playground: Playground,
-  options: SwitchoverOptions,
-  kind: string,
-): Promise<Series> {
-  const runs: Run[] = [];
-  for (let number = 1; number <= options.runs; number++) {
-    runs.push(await measure(playground, options, `${number}${kind}`, { leadMs }));
-  }
-  return seriesOf(runs, options);
-}
-
-function seriesOf(runs: readonly Run[], { breakdown }: SwitchoverOptions): Series {
-  const figures = summarise(runs.map((run) => run.figures));
-  if (!breakdown) return figures;
-  return { ...figures, breakdown: summariseIntervals(runs.map(({ milestones }) => milestones)) };
-}
-
-/** Measures one switchover. Then waits until the cluster is healthy again, and repairs it if necessary. */
-async function measure(
-  playground: Playground,
-  options: SwitchoverOptions,
-  title: string,
-  how: Pick<SwitchOptions, 'leadMs' | 'flags' | 'extraLoad'>,
-): Promise<Run> {
-  const { breakdown, print, signal } = options;
-  const result = await switchWithRetries(playground, options, how);
-  const figures = figuresOf(result, everyTarget);
-  print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures)]) print(`  ${line}`);
-  if (breakdown) for (const line of events(result)) print(line);
-  await waitUntilHealthy(playground, signal, rejoinMs).catch(async (error: unknown) => {
-    signal.throwIfAborted();
-    print(`  the cluster did not recover by itself, so the benchmark repairs it: ${messageOf(error)}`);
-    await repairCluster(playground, signal);
-  });
-  return { figures, milestones: milestonesOf(result) };
-}
-
-/** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
-async function switchWithRetries(
-  playground: Playground,
-  { clients, print, signal }: SwitchoverOptions,
-  how: Pick<SwitchOptions, 'leadMs' | 'flags' | 'extraLoad'>,
-): Promise<SwitchResult> {
-  for (let tries = 1; ; tries++) {
-    const result = await switchUnderLoad(playground, {
-      spread: [{ clients }],
-      format: 'json',
-      signal,
-      ...how,
-    });
-    if (result.command.status !== refused || tries === maxAttempts) {
-      requireMove(result);
-      return result;
-    }
-    const reason = String(result.command.lines.at(-1)?.fields['msg']);
-    print(`  pgcm failover refused the switchover and changed nothing: ${reason}`);
-    await delay(retryMs, undefined, { signal });
-  }
-}
-
-/**
- * Reasons why the results of this run may be inaccurate. manager_ms is the time that the cluster manager took to move
- * the primary.
- */
-function accuracyWarnings(
-  { longestProbeGap, moveIssued, writable }: SwitchResult,
-  { rate }: RunFigures,
-): string[] {
-  return [
-    ...rateWarnings(rate),
-    ...(longestProbeGap > 10
-      ? [
-          `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,
-        ]
-      : []),
-    ...(moveIssued === undefined
-      ? ['manager_ms is unknown: no log shows when Pacemaker or Patroni was asked to move the primary']
-      : []),
-    ...(writable === undefined
-      ? ['manager_ms is unknown: the benchmark did not see when the new primary accepted its first write']
-      : []),
-  ];
-}
-
-/** @throws if the primary was not moved as planned. The message includes the last lines of the command's log. */
-function requireMove({ command, before, primaries }: SwitchResult): void {
-  if (command.status === 0 && primaries.length === 1 && primaries[0] === before.sync.name) return;
-  const end = command.lines.slice(-8).map(({ text }) => `    ${text}`);
-  const found = primaries.length === 0 ? 'none' : primaries.join(', ');
-  throw new Error(
-    [
-      `pgcm failover on ${command.node} exited with status ${command.status}.`,
-      `${before.sync.name} should be the only node that accepts writes. Nodes that accept writes: ${found}.`,
-      'The last lines of the log are:',
-      ...end,
-    ].join('\n'),
+async function measureSeries(playground: Playground, options: SeriesOptions, kind: string): Promise<Series> {
+  const runs = await inTurn(runNumbers(options.runs), (number) =>
+    measureSwitchover(playground, options, `${number}${kind}`),
   );
+  return seriesOf(runs, options);
 }

@@ -4,7 +4,10 @@ import { messageOf } from '../playground/errors.js';
 export interface PlaygroundChoice {
   readonly name: string;
   /** Options for a new playground. By default, its hosts run a cluster with Pacemaker and pgcm. */
-  readonly up?: Pick<UpOptions, 'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release'>;
+  readonly up?: Pick<
+    UpOptions,
+    'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release' | 'repository'
+  >;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */

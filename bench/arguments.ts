@@ -1,0 +1,81 @@
+/** The options of `npm run bench`, and which of them go together. help.ts describes them. */
+import { readArguments, UsageError } from './program.js';
+
+/** An option has no default here if its default depends on the benchmark. */
+const options = {
+  runs: { type: 'string' },
+  clients: { type: 'string' },
+  fault: { type: 'string' },
+  'leads-etcd': { type: 'boolean', default: false },
+  only: { type: 'string' },
+  breakdown: { type: 'boolean', default: false },
+  pgbench: { type: 'boolean', default: false },
+  'pgbench-scale': { type: 'string', default: '30' },
+  'pgbench-rate': { type: 'string', default: '200' },
+  before: { type: 'string' },
+  after: { type: 'string' },
+  busy: { type: 'boolean', default: false },
+  report: { type: 'boolean', default: false },
+  'report-seconds': { type: 'string', default: '10' },
+  delay: { type: 'string' },
+  against: { type: 'string' },
+  block: { type: 'string' },
+  proxies: { type: 'string' },
+  puts: { type: 'string', default: '50' },
+  kill: { type: 'string', default: 'follower' },
+  settle: { type: 'string', default: '60' },
+  seconds: { type: 'string' },
+  cluster: { type: 'string' },
+  agent: { type: 'string', default: 'pgcm' },
+  name: { type: 'string' },
+  release: { type: 'string' },
+  keep: { type: 'boolean', default: false },
+  help: { type: 'boolean', short: 'h', default: false },
+} as const;
+
+type Arguments = ReturnType<typeof readArguments<{ options: typeof options }>>;
+export type Values = Arguments['values'];
+type Option = keyof typeof options;
+
+/** The benchmarks that understand an option. Ignoring one of these options would give a misleading result. */
+const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
+  ['busy', ['switchover']],
+  ['report', ['switchover']],
+  ['delay', ['switchover']],
+  ['before', ['switchover']],
+  ['after', ['switchover']],
+  ['against', ['switchover', 'loss', 'idle']],
+];
+
+/** At most one option of each list may be given. */
+const exclusive: readonly (readonly Option[])[] = [
+  ['pgbench', 'proxies', 'busy', 'report'],
+  ['pgbench', 'proxies', 'busy', 'delay'],
+  ['pgbench', 'proxies', 'against'],
+  ['against', 'name'],
+  ['against', 'keep'],
+];
+
+/** @throws UsageError if the command line is wrong */
+export function readOptions(args: readonly string[]): Arguments {
+  const { values, positionals } = readArguments({ args: [...args], options });
+  const [bench] = positionals;
+  if (values.help || bench === undefined) return { values, positionals };
+  const isGiven = (option: Option): boolean =>
+    values[option] !== undefined &&
+    values[option] !== false &&
+    !(option === 'proxies' && values[option] === '0');
+  for (const [option, benches] of onlyFor) {
+    if (isGiven(option) && !benches.includes(bench))
+      throw new UsageError(`--${option} is not an option of '${bench}' (see --help)`);
+  }
+  for (const list of exclusive) {
+    const [one, other] = list.filter(isGiven);
+    if (one !== undefined && other !== undefined)
+      throw new UsageError(`--${one} and --${other} cannot be combined (see --help)`);
+  }
+  if (isGiven('block') && !isGiven('against')) throw new UsageError('--block needs --against (see --help)');
+  if (values.busy && (values.cluster ?? 'native') !== 'native')
+    throw new UsageError('--busy needs a native cluster (see --help)');
+  return { values, positionals };
+}

@@ -1,0 +1,49 @@
+/** `--against`: measures this checkout and another commit in alternation. */
+import { runNumbers, type Benchmark, type Block } from './benchmark.js';
+import { buildOf } from './other-build.js';
+import { withPlayground, type PlaygroundChoice } from './with-playground.js';
+
+export interface CompareOptions {
+  /** Any name that git has for the other commit. */
+  readonly against: string;
+  /** The number of runs of each build. */
+  readonly runs: number;
+  readonly runsPerBlock: number;
+}
+
+export interface Comparison<Report> {
+  readonly commit: string;
+  readonly current: Report;
+  readonly against: Report;
+}
+
+/**
+ * Each block gets a new playground, so only one cluster exists at a time. An idle cluster would use CPU time, and a
+ * frozen one would fail over when it thaws.
+ */
+export async function compare<Run, Report>(
+  benchmark: Benchmark<Run, Report>,
+  choice: PlaygroundChoice,
+  { against, runs, runsPerBlock }: CompareOptions,
+): Promise<Comparison<Report>> {
+  const { commit, folder } = await buildOf(against, choice);
+  const [own, other]: [Run[], Run[]] = [[], []];
+  for (const block of alternate(runs, runsPerBlock)) {
+    choice.log(`== ${block.isOtherBuild ? `commit ${against}` : 'this checkout'}`);
+    const up = { ...choice.up, repository: block.isOtherBuild ? folder : undefined };
+    const measured = await withPlayground({ ...choice, up }, (playground) =>
+      benchmark.measure(playground, block),
+    );
+    (block.isOtherBuild ? other : own).push(...measured);
+  }
+  return { commit, current: benchmark.report(own), against: benchmark.report(other) };
+}
+
+/** Orders the blocks as A B B A A B ..., so that a machine that slowly changes its speed favours neither build. */
+export function alternate(runs: number, runsPerBlock: number): Block[] {
+  return runNumbers(Math.ceil(runs / runsPerBlock)).flatMap((round) => {
+    const numbers = runNumbers(runs).slice((round - 1) * runsPerBlock, round * runsPerBlock);
+    const order = round % 2 === 1 ? [false, true] : [true, false];
+    return order.map((isOtherBuild) => ({ numbers, isOtherBuild }));
+  });
+}

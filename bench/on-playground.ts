@@ -1,0 +1,109 @@
+/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss` or `idle`. */
+import { clusterNames } from '../playground/clusters/kinds.js';
+import { agentNames } from '../playground/plan.js';
+import type { Values } from './arguments.js';
+import { runNumbers, type Benchmark } from './benchmark.js';
+import { busyBenchmark } from './busy.js';
+import { compare } from './compare.js';
+import { delayed } from './delayed.js';
+import { faultNames } from './faults.js';
+import { idleBenchmark } from './idle.js';
+import { longReportBenchmark } from './long-report.js';
+import { lossBenchmark } from './loss.js';
+import { milliseconds, oneOf, wholeNumber } from './program.js';
+import type { SwitchoverOptions } from './switchover-run.js';
+import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from './switchover.js';
+import { withPlayground, type PlaygroundChoice } from './with-playground.js';
+
+type Name = 'switchover' | 'loss' | 'idle';
+type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
+
+/** @returns the report */
+export function benchOnPlayground(bench: Name, values: Values, output: Output): Promise<object> {
+  const choice = choosePlayground(values, output);
+  const isIdle = bench === 'idle';
+  const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
+  const proxies = wholeNumber('proxies', values.proxies ?? '0', 0);
+  if (bench === 'switchover' && (values.pgbench || proxies > 0)) {
+    const options = { ...switchoverOptions(values, output), runs };
+    const pgbench = { scale: scaleOf(values), rate: wholeNumber('pgbench-rate', values['pgbench-rate'], 1) };
+    return withPlayground<object>(choice, (playground) =>
+      values.pgbench
+        ? benchWithPgbench(playground, options, pgbench)
+        : benchWithProxies(playground, options, proxies),
+    );
+  }
+  const plain = chooseBenchmark(bench, values, output);
+  const benchmark: Benchmark<unknown, object> =
+    values.delay === undefined ? plain : delayed(plain, milliseconds('delay', values.delay));
+  if (values.against !== undefined) {
+    const runsPerBlock = wholeNumber('block', values.block ?? (isIdle ? '1' : '5'), 1);
+    return compare(benchmark, choice, { against: values.against, runs, runsPerBlock });
+  }
+  const block = { numbers: runNumbers(isIdle ? 1 : runs), isOtherBuild: false };
+  return withPlayground(choice, async (playground) =>
+    benchmark.report(await benchmark.measure(playground, block)),
+  );
+}
+
+function choosePlayground(values: Values, { print, signal }: Output): PlaygroundChoice {
+  return {
+    name: values.name ?? 'bench',
+    up: {
+      cluster: oneOf('cluster', values.cluster ?? (values.busy ? 'native' : 'pacemaker'), clusterNames),
+      agent: oneOf('agent', values.agent, agentNames),
+      release: values.release,
+    },
+    running: values.name !== undefined,
+    keep: values.keep,
+    log: print,
+    signal,
+  };
+}
+
+function chooseBenchmark(bench: Name, values: Values, output: Output): Benchmark<unknown, object> {
+  if (bench === 'idle') {
+    return idleBenchmark({
+      settleSeconds: wholeNumber('settle', values.settle, 0),
+      seconds: wholeNumber('seconds', values.seconds ?? '60', 1),
+      ...output,
+    });
+  }
+  if (bench === 'loss') {
+    return lossBenchmark({
+      fault: oneOf('fault', values.fault ?? 'power', faultNames),
+      clients: wholeNumber('clients', values.clients ?? '8', 1),
+      leadsEtcd: values['leads-etcd'],
+      breakdown: values.breakdown,
+      ...output,
+    });
+  }
+  const options = switchoverOptions(values, output);
+  if (values.busy) return busyBenchmark(options, scaleOf(values));
+  if (values.report)
+    return longReportBenchmark(options, wholeNumber('report-seconds', values['report-seconds'], 1));
+  return switchoverBenchmark(options);
+}
+
+function switchoverOptions(values: Values, output: Output): SwitchoverOptions {
+  const { before, after } = defaultSeconds(values);
+  return {
+    clients: wholeNumber('clients', values.clients ?? '9', 1),
+    // With --busy, the first second is a warm-up, and the rest gives the throughput before the switchover.
+    leadMs: wholeNumber('before', values.before ?? before, values.busy ? 2 : 1) * 1_000,
+    afterMs: wholeNumber('after', values.after ?? after, 1) * 1_000,
+    breakdown: values.breakdown,
+    ...output,
+  };
+}
+
+function defaultSeconds({ pgbench, busy, against }: Values): { before: string; after: string } {
+  // pgbench needs time to make buffers dirty.
+  if (pgbench) return { before: '10', after: '10' };
+  if (busy) return { before: '6', after: '5' };
+  return against === undefined ? { before: '3', after: '3' } : { before: '1', after: '1' };
+}
+
+function scaleOf(values: Values): number {
+  return wholeNumber('pgbench-scale', values['pgbench-scale'], 1);
+}

@@ -1,0 +1,27 @@
+/** How long PostgreSQL alone needs for a clean handover. No switchover that hands over cleanly can be much faster. */
+import type { Playground } from '../playground/client.js';
+import { InsideProgram } from './inside-program.js';
+import type { HandoverConfig, HandoverRecord } from './records.js';
+import type { SwitchoverOptions } from './switchover-run.js';
+
+/** Unlike runuser, setpriv does not fork, so signals reach the program. */
+const through = ['setpriv', '--reuid', 'postgres', '--regid', 'postgres', '--init-groups'];
+
+/** @returns the duration of each handover, in ms */
+export async function plainHandovers(
+  playground: Playground,
+  runs: number,
+  { print, signal }: Pick<SwitchoverOptions, 'print' | 'signal'>,
+): Promise<number[]> {
+  const config: HandoverConfig = { programs: playground.postgres.programs, runs };
+  const program = await InsideProgram.start<HandoverRecord>(playground, 'handover-main', config, { through });
+  try {
+    await program.reached('ended', signal);
+  } finally {
+    // SIGTERM lets the program stop its servers. Why it failed is already in the error of reached().
+    await program.stop(10_000).catch(() => undefined);
+  }
+  const times = program.records.flatMap((record) => (record.kind === 'handover' ? [record.ms] : []));
+  print(`PostgreSQL without pgcm hands over in ${times.map(Math.round).join(', ')} ms`);
+  return times;
+}

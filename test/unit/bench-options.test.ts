@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { readOptions } from '../../bench/arguments.js';
+import { alternate } from '../../bench/compare.js';
+import { milliseconds } from '../../bench/program.js';
+
+describe('a comparison with another commit', () => {
+  it('gives both builds the same blocks, and lets them take turns at going first', () => {
+    const blocks = alternate(5, 2).map(
+      ({ numbers, isOtherBuild }) => `${isOtherBuild ? 'B' : 'A'}${numbers.join('')}`,
+    );
+    assert.deepEqual(blocks, ['A12', 'B12', 'B34', 'A34', 'A5', 'B5']);
+  });
+});
+
+describe('the options of the benchmarks', () => {
+  it('may be combined if they do not conflict', () => {
+    for (const line of [
+      'switchover --busy --against x --block 2',
+      'switchover --report --delay 2ms',
+      'switchover --pgbench --proxies 0',
+    ])
+      assert.doesNotThrow(() => readOptions(line.split(' ')), line);
+  });
+
+  it('are refused if they would have no effect, or conflict', () => {
+    const refusals = {
+      'loss --busy': /--busy is not an option of 'loss'/,
+      'switchover --pgbench --proxies 3': /--pgbench and --proxies cannot be combined/,
+      'switchover --busy --delay 2ms': /--busy and --delay cannot be combined/,
+      'idle --against x --name y': /--against and --name cannot be combined/,
+      'loss --block 2': /--block needs --against/,
+      'switchover --busy --cluster patroni': /needs a native cluster/,
+    };
+    for (const [line, message] of Object.entries(refusals))
+      assert.throws(() => readOptions(line.split(' ')), message);
+  });
+
+  it('take a delay in milliseconds, with its unit', () => {
+    assert.deepEqual(
+      ['2ms', '0.5ms'].map((text) => milliseconds('delay', text)),
+      [2, 0.5],
+    );
+    for (const text of ['2', '2s', '0ms', '-1ms', '1000ms'])
+      assert.throws(() => milliseconds('delay', text), /--delay/);
+  });
+});

@@ -13,6 +13,7 @@ import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
 import type { Step } from '../pipeline.js';
 import { Watched } from '../watched.js';
+import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
 
@@ -57,7 +58,10 @@ export const pause: Step<SwitchoverContext> = {
       proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
       route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
     };
-    const moments = new QuietMoments(context, (on) => checkpoint.run(context, on));
+    const moments = new QuietMoments(context, async (on) => {
+      await checkpoint.run(context, on);
+      await catchUp.run(context, on);
+    });
     for (let wanted = FIRST_ATTEMPT; ; wanted *= 2) {
       if (!options.force) await moments.next(signal);
       else if (options.terminateBlockers !== undefined) await remainingTransactions(context, signal);

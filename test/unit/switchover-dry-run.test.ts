@@ -18,7 +18,7 @@ describe('a dry run', () => {
     assert.equal(plan.status, 0, `the dry run must report no refusal: ${JSON.stringify(plan)}`);
     assert.deepEqual([plan.from, plan.to, plan.expected?.count], ['pg02', 'pg01', 2]);
     assert.equal(plan.steps.length, 11);
-    assert.match(describeDryRun(plan), /4\. pause: .*app01.*\n.*Clients would wait about/s);
+    assert.match(describeDryRun(plan), /5\. pause: .*app01.*\n.*Clients would wait about/s);
     const deeds = cluster.deeds.slice(before).map((deed) => deed.split(' ')[0]);
     assert.deepEqual([...new Set(deeds)].toSorted(), ['health', 'inspect']);
   });

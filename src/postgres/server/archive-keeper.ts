@@ -8,7 +8,7 @@ import { sleep, withEither } from '../../util/deadline.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay, type Backoff } from '../../util/retry.js';
 import { PauseEnder } from './archive-resume.js';
-import { checkHistories, relieveArchiver } from './archive-upkeep.js';
+import { checkHistories, relieveArchiver, type Stuck } from './archive-upkeep.js';
 import type { ServerOptions } from './options.js';
 import { SpoolArchiver } from './spool-archiver.js';
 import { discardAbandoned } from './spool-histories.js';
@@ -43,6 +43,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   async run(standing: Standing, signal: AbortSignal): Promise<void> {
     const ender = new PauseEnder(this.#options);
     const archiver = new SpoolArchiver(this.#options);
+    const stuck: Stuck = { since: 0 };
     const endPauses = async (spool: WalSpool, on: AbortSignal): Promise<void> => {
       const now = standing();
       // This comes first, because the number of an abandoned timeline may need a placeholder.
@@ -54,7 +55,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
         this.#step(endPauses, signal),
       ),
       this.#repeat('check the WAL archive', UPKEEP_INTERVAL, signal, () =>
-        this.#step((spool, on) => this.#upkeep(spool, standing, on), signal),
+        this.#step((spool, on) => this.#upkeep(spool, standing, stuck, on), signal),
       ),
       this.#repeat('archive a WAL file', INTERVAL, signal, () => archiver.archiveNext(standing(), signal)),
     ]);
@@ -72,10 +73,10 @@ export class ArchiveKeeper implements ArchiveKeeping {
     }
   }
 
-  async #upkeep(spool: WalSpool, standing: Standing, signal: AbortSignal): Promise<void> {
+  async #upkeep(spool: WalSpool, standing: Standing, stuck: Stuck, signal: AbortSignal): Promise<void> {
     const { timeline, managedSystem, isPrimary, isClaiming } = standing() ?? {};
     if (isClaiming === true || managedSystem !== spool.systemIdentifier) return;
-    await relieveArchiver(this.#options, spool, signal);
+    await relieveArchiver(this.#options, spool, stuck, signal);
     if (timeline === undefined || isPrimary !== true) return;
     if (this.#histories.timeline !== timeline) this.#histories = { timeline, attempts: 0, dueAt: 0 };
     const check = this.#histories;

@@ -18,14 +18,26 @@ import { historyName } from './timeline-history.js';
 import type { WalSpool } from './wal-spool.js';
 
 const FAILING_FILE = `
-  SELECT last_failed_wal FROM pg_stat_archiver
+  SELECT last_failed_wal, failed_count::float8,
+         EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'ArchiverMain') AS is_idle
+  FROM pg_stat_archiver
   WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
   AND coalesce(current_setting('archive_library', true), '') = ''`;
+
+/** The file on which PostgreSQL's archiver fails, and its count of failures when pgcm first saw that. */
+export interface Stuck {
+  name?: string;
+  since: number;
+}
+
+/** On a busy primary, a failing archiver is never idle. After this many failures, pgcm no longer waits for that. */
+const MANY_FAILURES = 30;
 
 /** Moves files that PostgreSQL's own archiver would lose, or would be stuck on, to the spool. */
 export async function relieveArchiver(
   options: ServerOptions,
   spool: WalSpool,
+  stuck: Stuck,
   signal: AbortSignal,
 ): Promise<void> {
   const { dataDirectory, binDir, local } = options;
@@ -52,10 +64,22 @@ export async function relieveArchiver(
   if (!/\.(history|partial)$/.test(name)) {
     const fetch = await archiveReader(options, 'for-upkeep', signal);
     if ((await fetch?.(name, signal)) === undefined) return;
+  } else {
+    // The archive may work again. An archiver that is at work could then store the file too, and pgcm's copy would be
+    // refused. So the file moves only after a new failure, and between two rounds of the archiver.
+    const count = Number(row?.['failed_count']);
+    if (stuck.name !== name || count < stuck.since) {
+      Object.assign(stuck, { name, since: count });
+      return wakeArchiver(options, signal);
+    }
+    if (count - stuck.since < (row?.['is_idle'] === true ? 1 : MANY_FAILURES)) return;
   }
   await ifExists(spool.add(name, join(status.wal, name)));
   await status.mark([name], 'done');
-  // A reload wakes the archiver.
+  await wakeArchiver(options, signal);
+}
+
+async function wakeArchiver({ local }: ServerOptions, signal: AbortSignal): Promise<void> {
   await withConnection(local, local.timeout, signal, (connection) =>
     connection.query('SELECT pg_reload_conf()'),
   );

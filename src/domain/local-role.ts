@@ -16,6 +16,8 @@ export type LocalRole =
       readonly position: bigint;
       /** Whether this PostgreSQL is a standby that receives WAL. */
       readonly receives: boolean;
+      /** The timeline of the WAL that it receives. */
+      readonly received?: number;
       /**
        * How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. The value
        * includes the network latency.

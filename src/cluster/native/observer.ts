@@ -46,6 +46,8 @@ export interface LocalView {
   /** This member's timeline if it is a primary, otherwise 0. */
   readonly timeline: number;
   readonly streams: boolean;
+  /** The timeline of the WAL that this standby receives. */
+  readonly received?: number | undefined;
   /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
   /**
@@ -221,6 +223,7 @@ export class Observer {
     if (role.receives) this.#streamedAt = monotonic();
     this.#answered = {
       ...only(role.inRecovery ? 'standby' : 'primary'),
+      received: role.received,
       ...{ timeline: role.timeline, streams: role.receives, position: role.inRecovery ? role.position : 0n },
     };
     return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };

@@ -72,7 +72,7 @@ export class StreamCheck {
   }
 
   look(
-    { state, streams, recovery = 'none' }: LocalView,
+    { state, streams, received, recovery = 'none' }: LocalView,
     record: Entitlement | undefined,
     primary: View['primary'],
     signal: AbortSignal,
@@ -82,7 +82,8 @@ export class StreamCheck {
     const upstream = this.#options.shared.upstream(record.primary);
     if (upstream === undefined) return 'fits';
     if (!isSame(this.follows, upstream)) return 'elsewhere';
-    if (streams || recovery === 'replays') {
+    // A standby that has diverged streams the end of its old timeline again and again.
+    if ((streams && (received ?? record.timeline) >= record.timeline) || recovery === 'replays') {
       this.#silentSince = undefined;
       this.#comparison = undefined;
       return 'fits';

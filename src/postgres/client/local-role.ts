@@ -15,7 +15,7 @@ const QUERY = `
          CASE WHEN pg_is_in_recovery() THEN 0 ELSE ${WRITTEN_TIMELINE} END AS timeline,
          CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
               ELSE pg_current_wal_flush_lsn() END::text AS position,
-         EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming') AS receives,
+         (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming') AS received,
          (SELECT 1000 * extract(epoch FROM last_msg_receipt_time - last_msg_send_time)
           FROM pg_stat_wal_receiver)::float AS clock_ahead`;
 
@@ -54,7 +54,8 @@ export class LocalRoleReader implements LocalRoles {
         inRecovery: row?.['in_recovery'] !== false,
         timeline: Number(row?.['timeline'] ?? 0),
         position: parsePosition(textOf(row?.['position'])) ?? 0n,
-        receives: row?.['receives'] === true,
+        receives: typeof row?.['received'] === 'number',
+        received: Number(row?.['received'] ?? 0),
         clockAhead: Number(row?.['clock_ahead'] ?? 0),
       };
     } catch (error) {

@@ -111,8 +111,8 @@ export async function nativeOptions(
     // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
     // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so
     // clients could stay paused for longer.
-    moveLeader: async (signal) =>
-      (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal) : undefined,
+    moveLeader: async (signal, wish) =>
+      (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal, wish) : undefined,
     dataDirectory: config['postgres-data-dir'],
     ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
     silence: config['silence-timeout'],

@@ -492,7 +492,8 @@ export const options = {
     explain:
       'Only with cluster-manager = "native": how long pgcm waits for the host of the primary to answer a ' +
       'TCP connection attempt. After this time, the host counts as lost, and pgcm promotes a standby. ' +
-      'A false alarm loses no commit, but makes clients wait for a moment.',
+      'The primary waits equally long for the host of a synchronous standby. A false alarm loses no commit, ' +
+      'but makes clients wait for a moment.',
   }),
   'hang-timeout': option({
     kind: duration(),

@@ -1,5 +1,5 @@
 import type { Address } from './address.js';
-import type { SeenRecord } from './entitlement.js';
+import type { EntitlementReading, SeenRecord } from './entitlement.js';
 import { PgcmError } from './errors.js';
 import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from './inspection.js';
@@ -183,6 +183,9 @@ export interface BuiltInManager {
 
   /** Calls the listener right after each promotion by this manager, so that waiting clients can continue sooner. */
   onPromotion(listener: () => void): void;
+
+  /** Calls the listener with each record that a promotion of this member writes, before etcd's watch reports it. */
+  onRecord(listener: (reading: EntitlementReading) => void): void;
 
   /** Returns the newest version of the entitlement record that any reachable member has seen. */
   readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;

@@ -108,6 +108,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     },
   });
   manager.builtIn?.onPromotion(() => monitor.now());
+  manager.builtIn?.onRecord((reading) => replication.see(reading));
   const builtIn = manager.builtIn === undefined ? [] : [manager.builtIn.service];
   const services = [...builtIn, publisher, topologies, monitor, keeper, janitor, orphanRejoin, replication];
   return { ...publishing, node, keeper, janitor, services };

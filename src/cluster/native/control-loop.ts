@@ -78,6 +78,7 @@ export class ControlLoop implements Service {
   #local: LocalView = {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
   };
+  #view: View | undefined;
   #failures = 0;
   /**
    * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
@@ -141,9 +142,22 @@ export class ControlLoop implements Service {
     this.#options.promotion.replication.keepReady();
   }
 
+  /** A handover begins from the last view of a healthy primary, because a new look would make clients wait. */
+  async #look(signal: AbortSignal): ReturnType<Observer['look']> {
+    const { observer, handover } = this.#options;
+    const last = this.#view;
+    this.#view = undefined;
+    if (last?.isConfirmed === true && handover?.due !== undefined) {
+      return { view: { ...last, isHandingOver: true }, local: this.#local };
+    }
+    const found = await observer.look(signal);
+    this.#view = found.view;
+    return found;
+  }
+
   async #runIteration(signal: AbortSignal): Promise<Action> {
-    const { observer, director, log, shared, settings } = this.#options;
-    const { view, local } = await observer.look(signal);
+    const { director, log, shared, settings } = this.#options;
+    const { view, local } = await this.#look(signal);
     await this.#deaths.note(local.state, signal);
     const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
     const advice = local.advice ?? this.#deaths.recent;

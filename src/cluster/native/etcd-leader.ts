@@ -10,10 +10,15 @@ export interface EtcdLeaderOptions {
   readonly member: string;
   /** The current PostgreSQL primary, according to etcd. */
   readonly primary: () => { readonly name: string; readonly address: Address | undefined } | undefined;
+  /** The members that commits depend on: the primary and its synchronous standbys. */
+  readonly needed: () => readonly { readonly name: string; readonly address: Address }[];
   /** Chooses the etcd member that receives pgcm's requests. Avoids the etcd member on the PostgreSQL primary's host. */
   readonly chooseEtcdMember: (primary: Address | undefined, signal: AbortSignal) => Promise<void>;
   /** If this host is the etcd leader, transfers leadership to another host. @returns the name of the new leader */
-  readonly moveLeader: (signal: AbortSignal) => Promise<string | undefined>;
+  readonly moveLeader: (
+    signal: AbortSignal,
+    wish: { readonly avoid: readonly Address[]; readonly onlyIfBetter: boolean },
+  ) => Promise<string | undefined>;
   readonly log: Log;
 }
 
@@ -22,7 +27,8 @@ const INTERVAL: Milliseconds = 5_000;
 /**
  * Keeps the etcd leader off the PostgreSQL primary's host. Otherwise, if that host failed, pgcm would have to wait for
  * an etcd election before it could promote a standby. pgcm also avoids sending its requests to the etcd member on that
- * host, because that etcd member would go down with the primary.
+ * host, because that etcd member would go down with the primary. If there is a further host, the leader also stays off
+ * the synchronous standbys, because commits wait until etcd has recorded the loss of one.
  */
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';
@@ -37,8 +43,11 @@ export class EtcdLeader implements Service {
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
       const primary = currentPrimary();
       await chooseEtcdMember(primary?.address, signal);
-      if (primary?.name !== member) continue;
-      const leader = await moveLeader(signal).catch(() => undefined);
+      const needed = this.#options.needed();
+      const isPrimary = primary?.name === member;
+      if (!isPrimary && !needed.some(({ name }) => name === member)) continue;
+      const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
+      const leader = await moveLeader(signal, wish).catch(() => undefined);
       if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
     }
   }

@@ -111,6 +111,7 @@ export class Native implements ClusterManager {
   readonly #handover: Handover;
   readonly #lastKnown: LastKnownKeeper;
   #onPromotion: () => void = () => undefined;
+  #onRecord: Parameters<BuiltInManager['onRecord']>[0] = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
   #startsWithoutEtcd = false;
   #isListed = false;
@@ -179,7 +180,10 @@ export class Native implements ClusterManager {
         peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined, isHandover),
       latest: () => shared.record,
       onPromoted: () => this.#onPromotion(),
-      onWritten: (reading) => shared.see(reading),
+      onWritten: (reading) => {
+        this.#onRecord(reading);
+        shared.see(reading);
+      },
     };
     const loop: ControlLoop = new ControlLoop({
       ...{ member, shared, observer, server, settings, store: record, promotion, handover, log },
@@ -198,6 +202,7 @@ export class Native implements ClusterManager {
     });
     const etcdLeader = new EtcdLeader({
       ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, moveLeader: options.moveLeader },
+      needed: () => [...(shared.trusted?.entitled.keys() ?? [])].flatMap((name) => shared.member(name) ?? []),
       primary: () => {
         const name = shared.trusted?.primary;
         return name === undefined ? undefined : { name, address: shared.member(name)?.address };
@@ -229,6 +234,7 @@ export class Native implements ClusterManager {
     this.builtIn = {
       service: { name: 'the native cluster manager', run: (signal) => this.#run(services, signal) },
       handover: director === undefined ? handover : undefined,
+      onRecord: (listener) => (this.#onRecord = listener),
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
       standbyHosts: director === undefined ? standbyHosts : undefined,

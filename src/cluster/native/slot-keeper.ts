@@ -67,7 +67,9 @@ export class SlotKeeper {
       this.#problems.settle('slots');
     } catch (thrown) {
       const error = describeError(thrown);
-      if (!signal.aborted && this.#problems.isNew('slots', error)) {
+      // During a switchover, it is normal that the primary refuses connections.
+      const isExpected = signal.aborted || (this.#options.shared.coordination?.moves ?? []).length > 0;
+      if (!isExpected && this.#problems.isNew('slots', error)) {
         this.#options.log.warn(events.nativeError, { error }, 'the replication slots could not be updated');
       }
     } finally {

@@ -8,7 +8,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
-import { answers, moveLeader, requireLeader } from './leader.js';
+import { answers, moveLeader, requireLeader, type LeaderWish } from './leader.js';
 import { Member, type Limits } from './member.js';
 import { hostOf, Members } from './members.js';
 import { ReadTogether } from './read-together.js';
@@ -264,12 +264,17 @@ export class Etcd {
    * If the etcd member on this host is the leader, transfers the leadership to another member.
    * @returns the name of the new leader, or undefined if the leadership was not transferred
    */
-  async moveLeader(signal: AbortSignal): Promise<string | undefined> {
+  async moveLeader(
+    signal: AbortSignal,
+    wish: LeaderWish = { avoid: [], onlyIfBetter: false },
+  ): Promise<string | undefined> {
     const { current } = this.#members;
     if (!isOwnAddress(hostOf(current))) return undefined;
     // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: that method
     // records every answer in `heardAt`, which would wrongly suggest that etcd works.
-    return moveLeader(current, { signal, timeout: this.timeout });
+    const allAnswer = async (): Promise<boolean> =>
+      (await this.silentMembers(this.timeout, signal)).length === 0;
+    return moveLeader(current, { signal, timeout: this.timeout }, wish, allAnswer);
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */

@@ -138,11 +138,12 @@ export class ReplicationManager implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const following = this.#options.store.follow((reading) => this.#onRecord(reading), signal);
+    const following = this.#options.store.follow((reading) => this.see(reading), signal);
     await Promise.all([following, this.#loop(signal)]);
   }
 
-  #onRecord(reading: EntitlementReading): void {
+  /** Takes a record from the etcd watch, or from a writer in this process. */
+  see(reading: EntitlementReading): void {
     const { value } = this.#known;
     // Ignore an old record. The etcd watch may still report one after this node has written a newer record.
     if (reading.kind !== 'missing' && reading.revision < (value?.revision ?? 0n)) return;
@@ -265,7 +266,7 @@ export class ReplicationManager implements Service {
       preferred: () => this.#preferred,
       log: this.#log,
       onHostLost: () => this.#hostLost.now(),
-      onWritten: (own) => this.#onRecord(own),
+      onWritten: (own) => this.see(own),
     });
   }
 

@@ -207,8 +207,10 @@ async function findRequestedMove(
   );
   // Only one node was asked, and that node refused. So the move cannot have started.
   if (failures.length === 1 && hasCode(refusal, ...refusals)) throw error;
+  const isPresent = (api: NodeApi): boolean =>
+    !(context.facts?.absent ?? []).some(({ endpoint }) => endpoint === api.endpoint);
   const found = await Promise.all(
-    apis.map(async (api) => {
+    apis.filter(isPresent).map(async (api) => {
       const inspection = await api.inspect(options.healthCheckTimeout, signal).catch(() => undefined);
       return inspection?.manager?.moves.includes(holder.id) === true;
     }),

@@ -21,7 +21,7 @@ import type {
 import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { CheckOptions } from '../checks/findings/all.js';
-import type { Facts, Sources } from '../checks/observe.js';
+import { topologyOf, type Facts, type Sources } from '../checks/observe.js';
 import type { Watched } from './watched.js';
 
 export interface SwitchoverOptions extends CheckOptions {
@@ -151,6 +151,11 @@ export function newContext(
 /** The number of the current attempt to pause the clients. The first is 1. */
 export function attemptOf({ pausing }: SwitchoverContext): number {
   return (pausing?.earlier.length ?? 0) + 1;
+}
+
+/** Whether the cluster shuts the old primary down before the promotion, and supports the steps that belong to this. */
+export function handsOver({ facts }: Pick<SwitchoverContext, 'facts'>): boolean {
+  return (facts && topologyOf(facts))?.handsOver === true;
 }
 
 export function planOf({ plan }: SwitchoverContext): Plan {

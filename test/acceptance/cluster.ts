@@ -110,19 +110,19 @@ export class Cluster {
   /**
    * Waits until the etcd leader of a native cluster will stay where it is. Call this before you write with etcdctl,
    * because etcd drops writes while its leader changes. A member that starts late can force an election. And
-   * `pgcm supervise` moves the leader off the primary's host within 5 s.
+   * `pgcm supervise` moves the leader off the hosts of the primary and the synchronous standby, within 5 s each.
    */
   async untilEtcdLeaderStays(): Promise<void> {
-    const primary = await this.primary();
+    const needed = [await this.primary(), await this.sync()];
     const stays = async (): Promise<boolean> => {
       if (!(await this.isEtcdHealthy())) return false;
       const members = await etcdMembers(this.playground);
-      return members.some(({ host, isLeader }) => isLeader && host.name !== primary);
+      return members.some(({ host, isLeader }) => isLeader && !needed.includes(host.name));
     };
     await eventually(stays, {
       limit: 60_000,
       every: 100,
-      what: `all etcd members are healthy, and the leader is not on the primary ${primary}`,
+      what: `all etcd members are healthy, and the leader is not on ${needed.join(' or ')}`,
     });
   }
 

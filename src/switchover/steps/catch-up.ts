@@ -1,4 +1,3 @@
-import { topologyOf } from '../../checks/observe.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { TargetState } from '../../domain/node-api.js';
@@ -6,7 +5,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import { planOf, type SwitchoverContext } from '../context.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
 import type { Step } from '../pipeline.js';
 import { checkpoint } from './checkpoint.js';
@@ -16,11 +15,6 @@ const CHECKPOINTS_LAST: Milliseconds = 2_000;
 
 /** Extra time, so that the request can be retried if `pgcm supervise` restarts on the primary. */
 const GRACE: Milliseconds = 3_000;
-
-/** Whether the cluster shuts the old primary down before the promotion, and supports the steps that belong to this. */
-export function handsOver({ facts }: Pick<SwitchoverContext, 'facts'>): boolean {
-  return (facts && topologyOf(facts))?.handsOver === true;
-}
 
 /** Makes the target synchronous, and waits for its replay. The promotion would otherwise do so while clients wait. */
 export const catchUp: Step<SwitchoverContext> = {

@@ -4,13 +4,15 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import type { SwitchoverContext } from '../context.js';
+import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf } from '../nodes.js';
 import { withStepTimeout, type Step } from '../pipeline.js';
-import { handsOver } from './catch-up.js';
 
 const POLL_INTERVAL: Milliseconds = 100;
+
+/** An inspection takes processor time from the new primary's clients, so pgcm first looks in etcd. */
+const INSPECTION_INTERVAL: Milliseconds = 2_000;
 
 /** Waits until a standby may be promoted again. Until then, the cluster would not survive the loss of the primary. */
 export const protect: Step<SwitchoverContext> = withStepTimeout({
@@ -30,6 +32,7 @@ export const protect: Step<SwitchoverContext> = withStepTimeout({
     const { name } = move.target;
     const end = monotonic() + limit;
     for (;;) {
+      await untilAnnounced(context, name, Math.min(end, monotonic() + INSPECTION_INTERVAL), signal);
       const why = await whyUnprotected(context, name, signal);
       if (why === undefined) return;
       if (monotonic() > end || (await sleep(POLL_INTERVAL, signal)) === 'aborted') {
@@ -45,6 +48,23 @@ export const protect: Step<SwitchoverContext> = withStepTimeout({
 function limitOf(context: SwitchoverContext): Milliseconds {
   const { rejoinTimeout: timeout } = context.options;
   return timeout === 'skip' || !handsOver(context) ? 0 : timeout;
+}
+
+/** Waits until the published topology shows a synchronous standby of this primary, or until `end`. */
+async function untilAnnounced(
+  { topology }: SwitchoverContext,
+  primary: string,
+  end: Milliseconds,
+  signal: AbortSignal,
+): Promise<void> {
+  do {
+    const found = await topology.read(signal).catch(() => undefined);
+    if (
+      found?.primary.name === primary &&
+      found.members.some(({ role, syncState }) => role === 'standby' && syncState === 'sync')
+    )
+      return;
+  } while (monotonic() < end && (await sleep(POLL_INTERVAL, signal)) === 'elapsed');
 }
 
 async function whyUnprotected(

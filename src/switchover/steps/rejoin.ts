@@ -4,10 +4,9 @@ import { events } from '../../domain/events.js';
 import { reportedSteps, type Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
-import { planOf, type SwitchoverContext } from '../context.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type Step } from '../pipeline.js';
-import { handsOver } from './catch-up.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`

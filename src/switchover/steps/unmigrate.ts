@@ -3,7 +3,7 @@ import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { sleep } from '../../util/deadline.js';
-import { planOf, type SwitchoverContext } from '../context.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apisFirst, mandateOf } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
@@ -28,7 +28,8 @@ export const unmigrate: Undo<SwitchoverContext> = {
     );
     // The old primary may have failed, so pgcm first asks the node that was chosen as the new primary.
     const by = await removeThrough(context, apisFirst(context, planOf(context).target), signal);
-    await verify(context, by, signal);
+    // A native cluster removes the request with a transaction in etcd. An inspection would only slow the clients down.
+    if (!handsOver(context)) await verify(context, by, signal);
   },
 };
 

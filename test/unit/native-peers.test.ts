@@ -34,6 +34,13 @@ describe('asking the other members for the newest record', () => {
     assert.deepEqual(await asking.newestSeen(never), newer);
   });
 
+  it('remembers the last answers for a handover', async () => {
+    const asking = peers(() => 0, () => true); // oxfmt-ignore
+    assert.deepEqual(asking.lastSeen, []);
+    await asking.allSeen(never);
+    assert.deepEqual(asking.lastSeen, [newer]);
+  });
+
   it('waits for a slow member that was down but is running again', async () => {
     let [ms, runs] = [3_600_000, false];
     const asking = peers(() => ms, () => runs); // oxfmt-ignore

@@ -177,7 +177,9 @@ export class Native implements ClusterManager {
       // Ask the members which entitlement record they saw last. Skip the primary if its host is unreachable, because
       // waiting for its answer would delay the promotion.
       seen: (signal, isHandover) =>
-        peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined, isHandover),
+        isHandover
+          ? Promise.resolve(peers.lastSeen)
+          : peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined),
       latest: () => shared.record,
       onPromoted: () => this.#onPromotion(),
       onWritten: (reading) => {

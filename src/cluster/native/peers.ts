@@ -49,6 +49,7 @@ export class Peers implements Service {
   readonly #options: PeersOptions;
   /** The members that did not answer when they were last asked. */
   readonly #silent = new Set<string>();
+  #answers: readonly (SeenRecord | undefined)[] = [];
 
   constructor(options: PeersOptions) {
     this.#options = options;
@@ -64,18 +65,14 @@ export class Peers implements Service {
    * For each member (including this one), returns the newest record that the member has seen. Skips members that do not
    * answer.
    * @param except a member to skip, because the caller knows that it will not answer
-   * @param isHandover true if the primary has just made a commit for this promotion, and the switchover has just
-   * inspected all members. A member that is down then gets no time, and any other member only a short one.
    */
-  async allSeen(signal: AbortSignal, except?: string, isHandover = false): Promise<readonly SeenRecord[]> {
+  async allSeen(signal: AbortSignal, except?: string): Promise<readonly SeenRecord[]> {
     const { member: self, members, isRunning, seen, ask } = this.#options;
     const others = members().filter(({ name }) => name !== self && name !== except);
     const answers = await Promise.all(
       others.map(async (member) => {
         const { name } = member;
-        const isDown = this.#silent.has(name) && !isRunning(name);
-        if (isDown && isHandover) return undefined;
-        const limit = isDown || isHandover ? DOWN_MEMBER_TIMEOUT : ANSWER_TIMEOUT;
+        const limit = this.#silent.has(name) && !isRunning(name) ? DOWN_MEMBER_TIMEOUT : ANSWER_TIMEOUT;
         try {
           const answer = await runWithDeadline(`asking ${name}`, limit, signal, (on) => ask(member, on));
           this.#silent.delete(name);
@@ -87,7 +84,16 @@ export class Peers implements Service {
       }),
     );
     signal.throwIfAborted();
+    this.#answers = answers;
     return [seen(), ...answers].filter((one) => one !== undefined);
+  }
+
+  /**
+   * Like `allSeen()`, but with the answers of the last poll. That is enough for a handover, in which clients wait: the
+   * primary of this record has just made a commit, and the switchover has just checked every member's record.
+   */
+  get lastSeen(): readonly SeenRecord[] {
+    return [this.#options.seen(), ...this.#answers].filter((one) => one !== undefined);
   }
 
   /** Returns the newest of the records from `allSeen()`. */

@@ -50,6 +50,8 @@ export interface ReplicationManagerOptions {
 
 /** The time between two checks of the walsenders. */
 const INTERVAL: Milliseconds = 120;
+/** A new primary checks more often, until it has a standby that may be promoted. */
+const EAGER = { interval: 40, span: 3_000 } satisfies Record<string, Milliseconds>;
 /** How often to check whether this node is the primary. The check only reads cached values. */
 const ROLE_CHECK_INTERVAL: Milliseconds = 50;
 const IDLE_INTERVAL: Milliseconds = 1_000;
@@ -216,13 +218,16 @@ export class ReplicationManager implements Service {
       this.#manages = true;
       this.#log.begins(session.identity.timeline);
       const updater = this.#updater(session);
+      const eagerUntil = monotonic() + EAGER.span;
       while (!signal.aborted) {
         const own = this.#own();
         if (own === undefined || !this.#matchesRecord(session)) break;
         this.#options.onTurn?.();
         const hasMore = !this.#mustWait(own) && (await updater.turn(own, signal));
         onSuccess();
-        if (!hasMore) await anyChanged([this.#known, this.#hostLost], signal, INTERVAL);
+        const isEager = own.record.entitled.size === 1 && monotonic() < eagerUntil;
+        if (!hasMore)
+          await anyChanged([this.#known, this.#hostLost], signal, isEager ? EAGER.interval : INTERVAL);
       }
       this.#log.leaves(
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',

@@ -25,7 +25,8 @@ export interface Interrupt {
   readonly status: number;
 }
 
-type State = Pick<SwitchoverContext, 'move' | 'plan' | 'pausing' | 'writable'>;
+type State = Pick<SwitchoverContext, 'move' | 'plan' | 'pausing' | 'writable'> &
+  Partial<Pick<SwitchoverContext, 'findings'>>;
 
 export function outcomeOf(
   { failure, cleanupFailures }: PipelineResult,
@@ -62,7 +63,13 @@ export function outcomeOf(
       message: `${interrupt.name}: ${undone(context)}, and the primary was not moved (${why})`,
     };
   }
-  if (failure.refuses && hasCode(failure.error, 'refused', 'lock-held')) return outcome('refused', why);
+  // The step `pause` waits for a transaction that the check has found. If that was in vain, the check's finding refuses.
+  const waitedInVain =
+    context.pausing === undefined &&
+    failure.step === 'pause' &&
+    context.findings?.some(({ kind }) => kind === 'blocker') === true;
+  if ((failure.refuses || waitedInVain) && hasCode(failure.error, 'refused', 'lock-held'))
+    return outcome('refused', why);
   return outcome('rolled-back', `${why}; ${undone(context)}, and the primary was not moved`);
 }
 

@@ -126,7 +126,7 @@ export const plants: readonly Plant[] = [
     edits: [
       {
         file: 'dist/src/cluster/native/promotion.js',
-        find: 'const known = await options.seen(signal);',
+        find: 'const known = await options.seen(signal, request?.handover !== undefined);',
         replace: 'const known = [];',
       },
     ],

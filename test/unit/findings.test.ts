@@ -243,6 +243,11 @@ const families: Readonly<Record<string, readonly Case[]>> = {
       finds: ['forbids', 'stale-walsender', 'pg03', /no reply for 40s/],
     },
     {
+      what: 'a base backup is running',
+      change: sender('pg03', { state: 'backup' }),
+      finds: ['notice', 'base-backup', 'pg01', /aborts the base backup that pg03 is taking/],
+    },
+    {
       what: 'PostgreSQL on the standby reports that it receives no WAL',
       change: (facts) =>
         withInspection(facts, 'pg02', (found) => ({

@@ -79,8 +79,9 @@ describe('a switchover while transactions are open', () => {
     await logged(cluster, events.blockersWaiting);
     cluster.transactions = [transaction(30_000)];
     const report = await running;
-    assert.equal(report.status, 4);
-    assert.match(report.message, /pid 4711 .*--terminate-blockers.*no client was paused/);
+    // Scripts rely on status 3 for a transaction that the check has already seen.
+    assert.deepEqual([report.status, report.pause], [3, 0]);
+    assert.match(report.message, /pid 4711 .*--terminate-blockers/);
   });
 
   it('ends a transaction that reaches the age of --terminate-blockers during the wait', async () => {

@@ -4,7 +4,7 @@ import { memberFindings } from '../members.js';
 import { topologyOf, type Facts } from '../observe.js';
 import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './checkups.js';
 import { differenceFindings } from './differences.js';
-import { lostSlotFindings } from './losses.js';
+import { lostBackupFindings, lostSlotFindings } from './losses.js';
 import {
   alarmFindings,
   commitFindings,
@@ -54,6 +54,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...pauseFindings(facts, options.pauseExpiry),
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
+    ...lostBackupFindings(facts),
     ...checkupFindings(facts, options),
   ];
   const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];

@@ -1,6 +1,6 @@
 import type { UnloggedTables } from '../../domain/checkup.js';
 import type { Finding } from '../../domain/switchover.js';
-import { checkupOf, primaryNode, type Answer, type Facts } from '../observe.js';
+import { checkupOf, primaryNode, valueOf, type Answer, type Facts } from '../observe.js';
 import { notice } from './finding.js';
 
 /** Notices about what PostgreSQL does not replicate, and what a switchover therefore loses. */
@@ -27,6 +27,18 @@ export function lostSlotFindings(facts: Facts, target: string): readonly Finding
     const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
     return notice('logical-slots', primary.name, text, wayOut);
   });
+}
+
+/** The shutdown of the primary ends every base backup that is taken from it. */
+export function lostBackupFindings(facts: Facts): readonly Finding[] {
+  const primary = primaryNode(facts);
+  const senders = (primary && valueOf(primary.inspection))?.postgres?.senders ?? [];
+  return senders
+    .filter(({ state }) => state === 'backup')
+    .map(({ name, address = 'this host' }) => {
+      const text = `a switchover aborts the base backup that ${name} is taking from ${address}`;
+      return notice('base-backup', primary?.name ?? '', text, 'wait for the backup, or repeat it afterwards');
+    });
 }
 
 export function unloggedFindings(answer: Answer<UnloggedTables>, primary: string): readonly Finding[] {

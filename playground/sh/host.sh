@@ -50,11 +50,16 @@ create() { # IP [FROM]
     ip link set "$host" master br0 up
     ip -n "$host" link set lo up
     ip -n "$host" address add "$1/24" dev eth0
-    ip -n "$host" link set eth0 up
     mount -t overlay -o "lowerdir=$folder/build/root,upperdir=$own/upper,workdir=$own/work" "$host" "$own/root"
 }
 
+# The network namespace outlives the host. Without this, its kernel would keep answering while the host is off.
+card() { # up|down
+    ip -n "$host" link set eth0 "$1"
+}
+
 start() {
+    card up
     # The host may run a different Debian release than this machine. Take systemd-nspawn and its libraries from the
     # host's release.
     libraries=$(echo "$folder"/build/root/usr/lib/*-linux-gnu)
@@ -81,8 +86,8 @@ create) create "$@" && start ;;
 start) start ;;
 run) on_host systemd-run --quiet --collect --working-directory=/root --setenv=HOME=/root --setenv=LANG=C.UTF-8 "$@" ;;
 copy) cp "$1" "/proc/$(leader)/root/$2" ;;
-kill) kill -KILL "$(leader)" && ended ;;
-off) kill "$(cat "$own/pid")" && ended ;;
+kill) card down && kill -KILL "$(leader)" && ended ;;
+off) kill "$(cat "$own/pid")" && ended && card down ;;
 cut) ip link set "$host" down ;;
 heal) ip link set "$host" up ;;
 esac

@@ -26,6 +26,7 @@ it('the files of a host survive a power loss', async () => {
   await hosts.check('two', 'echo saved >/root/file');
   await hosts.kill('two');
   await assert.rejects(hosts.check('two', 'true'));
+  assert.equal(await reaches(), false, 'a host without power must be silent');
   await hosts.start('two');
   assert.equal(await hosts.check('two', 'cat /root/file'), 'saved\n');
   await hosts.off('two');
@@ -34,7 +35,7 @@ it('the files of a host survive a power loss', async () => {
 });
 
 it('a host can be cut off from the network', async () => {
-  assert.equal(await reaches(), true);
+  await eventually(reaches, { limit: 10_000, what: 'the host `two` answers' });
   await hosts.cut('two');
   assert.equal(await reaches(), false);
   await hosts.heal('two');

@@ -87,7 +87,7 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   const findings = members.flatMap((member) => {
     const text = whatIsWrong(member, native);
     const wayOut = native
-      ? 'for the reason, run on this member: journalctl --unit pgcm-supervise'
+      ? "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log"
       : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
     return text === undefined ? [] : [forbids('member-down', member.name, text, wayOut)];
   });

@@ -43,6 +43,27 @@ export interface ServerCheckup {
   readonly slots: readonly Slot[];
   /** The views and functions that pgcm's role may not use. */
   readonly denied: readonly string[];
+  /** The rules of pg_hba.conf, in order. Empty if they are not known. */
+  readonly accessRules: readonly AccessRule[];
+  /** Who is connected from other hosts. */
+  readonly logins: readonly RemoteLogin[];
+}
+
+/** A row of pg_hba_file_rules. */
+export interface AccessRule {
+  readonly type: string;
+  readonly databases: readonly string[];
+  readonly users: readonly string[];
+  readonly address: string;
+  readonly netmask: string;
+  readonly method: string;
+}
+
+export interface RemoteLogin {
+  readonly user: string;
+  /** Empty for physical replication. */
+  readonly database: string;
+  readonly address: string;
 }
 
 export interface Setting {

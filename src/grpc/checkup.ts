@@ -45,6 +45,17 @@ const server = object({
     }),
   ),
   denied: many(text),
+  access_rules: many(
+    object({
+      type: text,
+      databases: many(text),
+      users: many(text),
+      address: text,
+      netmask: text,
+      method: text,
+    }),
+  ),
+  logins: many(object({ user: text, database: text, address: text })),
 });
 
 export const checkupMessage: z.ZodType<Checkup> = object({

@@ -83,6 +83,17 @@ describe('the checkup of a real PostgreSQL', () => {
     await reload();
   });
 
+  it('lists the rules of pg_hba.conf without their options', async () => {
+    append(
+      'pg_hba.conf',
+      'host shop,"two words" +staff 10.1.0.0/16 radius radiusservers=127.0.0.1 radiussecrets=secret',
+    );
+    assert.deepEqual((await check()).accessRules.at(-1), {
+      ...{ type: 'host', databases: ['shop', 'two words'], users: ['+staff'] },
+      ...{ address: '10.1.0.0', netmask: '255.255.0.0', method: 'radius' },
+    });
+  });
+
   it('finds nothing on healthy servers, and the same settings on both', async () => {
     const [first, second] = [await check(), await check(standby)];
     for (const { configErrors, pendingRestart, readOnly, commitsWait, weakCommits, replayPaused, denied } of [

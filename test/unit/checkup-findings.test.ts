@@ -89,6 +89,14 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'overridable',
   ],
   [
+    'a read-only target',
+    on('pg02', { readOnly: true }),
+    'read-only',
+    /^pg02: .*would refuse writes/,
+    'forbids',
+    'overridable',
+  ],
+  [
     'a broken file on the target',
     on('pg02', error('reload')),
     'unfit',

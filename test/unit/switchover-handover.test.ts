@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import type { Member } from '../../src/domain/cluster.js';
+import { checkupWith } from '../fakes/checkup.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 
@@ -78,6 +79,17 @@ describe('a switchover in a cluster that hands over', () => {
     const { status, message } = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
     assert.equal(status, 6);
     assert.match(message, /protect: .*no standby of pg02 has every commit/);
+  });
+
+  it('is no success while the next standby has stopped its replay', async () => {
+    const handsOver = cluster.inspections.get('pg01') ?? assert.fail();
+    cluster.inspections.set('pg01', (found) => ({
+      ...handsOver(found),
+      checkup: checkupWith({ replayPaused: cluster.primary !== 'pg01' }),
+    }));
+    const { status, message } = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
+    assert.equal(status, 6);
+    assert.match(message, /protect: .*pg01 does not replay WAL/);
   });
 
   it('lets the clients continue as soon as the old primary has taken over again', async () => {

@@ -2,6 +2,7 @@ import type { Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
 import { topologyOf, type Facts } from '../observe.js';
+import { accessConcerns } from './access.js';
 import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './checkups.js';
 import { differenceFindings } from './differences.js';
 import { lostBackupFindings, lostSlotFindings } from './losses.js';
@@ -76,7 +77,9 @@ function checkupFindings(facts: Facts, options: CheckOptions): readonly Finding[
   const information = [...commitFindings(facts), ...postgresErrorFindings(facts), ...outdatedFindings(facts)];
   return [
     ...(target === undefined ? [] : lostSlotFindings(facts, target)),
-    ...concernsOf(facts).map((concern) => weighed(concern, blocks(concern) ? 'overridable' : 'notice')),
+    ...[...concernsOf(facts), ...accessConcerns(facts)].map((concern) =>
+      weighed(concern, blocks(concern) ? 'overridable' : 'notice'),
+    ),
     ...[...information, ...uncheckedConcerns(facts)].map((found) => weighed(found, 'notice')),
     ...differenceFindings(facts),
   ];
@@ -107,7 +110,7 @@ function readinessFindings(facts: Facts, ofMembers: readonly Finding[]): readonl
     ...ofMembers,
     ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
     ...outdatedFindings(facts),
-    ...[...concernsOf(facts), ...uncheckedConcerns(facts)].map((concern) =>
+    ...[...concernsOf(facts), ...accessConcerns(facts), ...uncheckedConcerns(facts)].map((concern) =>
       weighed(concern, isDanger(concern) ? 'forbids' : 'notice'),
     ),
     ...differenceFindings(facts),

@@ -31,6 +31,7 @@ export function concernsOf(facts: Facts): readonly Concern[] {
     const found = [
       ...unfit(node, facts),
       ...(checkup?.server === undefined ? [] : ofServer(checkup.server, checkup)),
+      ...readOnlyStandby(node, facts),
       ...replayLag(node, facts),
       ...fullDisks(checkup?.disks ?? []),
       ...spool(checkup?.spool),
@@ -47,6 +48,23 @@ function* unfit({ name }: NodeFacts, facts: Facts): Generator<Found> {
 }
 
 const RELOAD = 'SELECT pg_reload_conf()';
+
+function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Found> {
+  const isStandby = valueOf(node.inspection)?.postgres?.inRecovery === true;
+  // A member whose PostgreSQL pgcm runs also reports this itself, as `unfit`, but a moment later.
+  if (
+    !isStandby ||
+    checkupOf(node)?.server?.readOnly !== true ||
+    reportOf(facts, node.name)?.unfit !== undefined
+  )
+    return;
+  yield {
+    kind: 'read-only',
+    endangers: 'needed',
+    text: 'as the primary, this member would refuse writes, because default_transaction_read_only is on',
+    wayOut: `run there: ALTER SYSTEM SET default_transaction_read_only = off, and then: ${RELOAD}`,
+  };
+}
 
 function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<Found> {
   yield* server.configErrors.map(configError);

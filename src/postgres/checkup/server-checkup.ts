@@ -7,6 +7,7 @@ import {
   type Connection,
   type PostgresOptions,
 } from '../client/connection.js';
+import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { contradictions, missingFiles, nextSettings } from './next-start.js';
@@ -76,6 +77,8 @@ export function checkServer(
           : undefined,
       slots: await slots(connection),
       denied,
+      accessRules: hba?.length === 0 ? await accessRules(connection) : [],
+      logins: await remoteLogins(connection),
     };
     return { server, dataDirectory };
   });

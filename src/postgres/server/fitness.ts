@@ -9,10 +9,14 @@ import { isConfigurationValid } from './start-settings.js';
 /** With more WAL left to replay, in bytes, a promotion would take longer than clients wait. */
 const MAX_BACKLOG = 1024 ** 3;
 
+/** The view pg_settings is slow, so the query reads it only to rule out a value that applies to this session alone. */
 const STANDBY = `
   SELECT pg_is_wal_replay_paused() AS paused, ${HAS_RECOVERY_TARGET} AS has_target,
          ${settingInMs('recovery_min_apply_delay')} > 0 AS delayed,
          pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() > ${MAX_BACKLOG} AS behind,
+         CASE WHEN current_setting('default_transaction_read_only')::bool THEN (
+           SELECT source IN ('configuration file', 'command line', 'global')
+           FROM pg_settings WHERE name = 'default_transaction_read_only') END AS read_only,
          ${LIMIT_NAMES.map((name) => `current_setting('${name}')::int AS ${name}`).join(', ')}
   WHERE pg_is_in_recovery()`;
 
@@ -37,6 +41,8 @@ export async function readFitness(
     return { advice, unfit, needsRestart: await isConfigurationValid(options, signal) };
   if (row['paused'] === true)
     return { advice, unfit: 'its replay is paused. To continue: SELECT pg_wal_replay_resume()' };
+  if (row['read_only'] === true)
+    return { advice, unfit: 'it would refuse writes, because default_transaction_read_only is on' };
   if (row['delayed'] === true) return { advice, unfit: 'recovery_min_apply_delay holds back its replay' };
   return row['behind'] === true
     ? { advice, unfit: 'it has more than 1 GB of WAL left to replay' }

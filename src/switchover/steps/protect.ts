@@ -24,7 +24,7 @@ export const protect: Step<SwitchoverContext> = withStepTimeout({
     if (timeout === 'skip') return 'skipped, because no-rejoin is set';
     return `wait up to ${formatDuration(timeout)} until a standby may be promoted again`;
   },
-  timeout: (context) => limitOf(context) + inspectionTimeout(context.options),
+  timeout: (context) => limitOf(context) + 2 * inspectionTimeout(context.options),
   async run(context, signal) {
     const { move } = context;
     const limit = limitOf(context);
@@ -74,9 +74,17 @@ async function whyUnprotected(
 ): Promise<string | undefined> {
   try {
     const { manager } = await apiOf(context, primary).inspect(inspectionTimeout(context.options), signal);
-    if (manager !== undefined && switchoverTarget(manager.topology) !== undefined) return undefined;
-    return `no standby of ${primary} has every commit`;
+    const standby = manager && switchoverTarget(manager.topology)?.name;
+    if (standby === undefined) return `no standby of ${primary} has every commit`;
+    if (context.facts?.nodes.some(({ name }) => name === standby) !== true) return undefined;
+    // A standby stops its replay if the new primary has a higher max_connections, and pgcm is about to restart it.
+    const { postgres, checkup } = await apiOf(context, standby).inspect(
+      inspectionTimeout(context.options),
+      signal,
+    );
+    const works = postgres?.receiving === true && checkup?.server?.replayPaused !== true;
+    return works ? undefined : `the synchronous standby ${standby} does not replay WAL`;
   } catch (error) {
-    return `${primary} does not say whether a standby has every commit: ${describeError(error)}`;
+    return `pgcm cannot find out whether a standby of ${primary} could take over: ${describeError(error)}`;
   }
 }

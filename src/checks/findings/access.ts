@@ -1,0 +1,111 @@
+import { BlockList, isIP } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import type { AccessRule, RemoteLogin } from '../../domain/checkup.js';
+import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
+import type { Concern } from './checkups.js';
+
+const MOST_LOGINS = 3;
+
+/** Compares pg_hba.conf of each standby with that of the primary, and with the logins that the primary has now. */
+export function accessConcerns(facts: Facts): readonly Concern[] {
+  const primary = primaryNode(facts);
+  const { accessRules: wanted = [], logins = [] } = (primary && checkupOf(primary)?.server) ?? {};
+  if (primary === undefined || wanted.length === 0) return [];
+  return facts.nodes.flatMap((node): readonly Concern[] => {
+    const rules = checkupOf(node)?.server?.accessRules ?? [];
+    if (rules.length === 0 || isDeepStrictEqual(rules, wanted)) return [];
+    const needed = loginsAfterMove(logins, addressOf(facts, primary.name), addressOf(facts, node.name));
+    // A rule that admits the old primary as a standby need not exist on the old primary itself.
+    const refused = needed.filter(
+      (login) => refuses(rules, login) && (login.database === '' || !refuses(wanted, login)),
+    );
+    const wayOut = `compare the file with that of ${primary.name}, then run there: SELECT pg_reload_conf()`;
+    const found = { subject: node.name, wayOut };
+    if (refused.length === 0) {
+      const text = `pg_hba.conf differs from that of the primary ${primary.name}`;
+      return [
+        {
+          ...found,
+          kind: 'hba-differs',
+          endangers: 'never',
+          text,
+          wayOut: `unless this is intended, ${wayOut}`,
+        },
+      ];
+    }
+    const more = refused.length > MOST_LOGINS ? `, and ${refused.length - MOST_LOGINS} more` : '';
+    const text = `as the primary, this member would refuse these logins because of its pg_hba.conf: ${refused.slice(0, MOST_LOGINS).map(describe).join(', ')}${more}`;
+    return [{ ...found, kind: 'hba-refuses', endangers: 'needed', text }];
+  });
+}
+
+function describe({ user, database, address }: RemoteLogin): string {
+  return `${user} from ${address} ${database === '' ? 'for replication' : `to the database ${database}`}`;
+}
+
+/** The logins that the member at `next` would get if it replaced the primary at `old`. */
+function loginsAfterMove(
+  logins: readonly RemoteLogin[],
+  old: string | undefined,
+  next: string | undefined,
+): readonly RemoteLogin[] {
+  // A role that only the primary's own host uses is probably a local agent, which would not follow the primary.
+  const isUsedElsewhere = ({ user }: RemoteLogin): boolean =>
+    logins.some((one) => one.user === user && one.address !== old);
+  return logins.filter(isUsedElsewhere).flatMap((login) => {
+    if (login.database !== '' || login.address !== next) return [login];
+    return old === undefined ? [] : [{ ...login, address: old }];
+  });
+}
+
+/** Undefined means that the answer depends on something unknown, such as a group, a host name or the use of TLS. */
+type Match = boolean | undefined;
+
+/** Whether these rules are certain to refuse the login. */
+function refuses(rules: readonly AccessRule[], login: RemoteLogin): boolean {
+  for (const rule of rules) {
+    const parts = [
+      matchesType(rule),
+      matchesDatabase(rule, login),
+      matchesUser(rule, login),
+      matchesAddress(rule, login),
+    ];
+    if (parts.includes(false)) continue;
+    if (rule.method !== 'reject') return false;
+    if (!parts.includes(undefined)) return true;
+  }
+  return true;
+}
+
+function matchesType({ type }: AccessRule): Match {
+  return type === 'local' ? false : type === 'host' || undefined;
+}
+
+function matchesDatabase({ databases }: AccessRule, { user, database }: RemoteLogin): Match {
+  if (database === '') return databases.includes('replication');
+  const own = ['all', database, ...(user === database ? ['sameuser'] : [])];
+  return matchesName(databases, own, /^(samerole|samegroup)$|^\//);
+}
+
+function matchesUser({ users }: AccessRule, { user }: RemoteLogin): Match {
+  return matchesName(users, ['all', user], /^[+/]/);
+}
+
+function matchesName(listed: readonly string[], own: readonly string[], indirect: RegExp): Match {
+  if (listed.some((name) => own.includes(name))) return true;
+  return listed.some((name) => indirect.test(name)) ? undefined : false;
+}
+
+function matchesAddress({ address, netmask }: AccessRule, login: RemoteLogin): Match {
+  if (address === 'all') return true;
+  const version = isIP(address);
+  if (version === 0 || isIP(netmask) !== version || isIP(login.address) === 0) return undefined;
+  if (isIP(login.address) !== version) return false;
+  const family = version === 4 ? 'ipv4' : 'ipv6';
+  const ones = netmask
+    .split(/[.:]/)
+    .map((part) => Number.parseInt(part || '0', version === 4 ? 10 : 16).toString(2));
+  const subnet = new BlockList();
+  subnet.addSubnet(address, ones.join('').replaceAll('0', '').length, family);
+  return subnet.check(login.address, family);
+}

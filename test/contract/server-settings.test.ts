@@ -113,6 +113,17 @@ describe('settings that an administrator may leave, change or mistype', () => {
     assert.equal(await standby.member.ask('SHOW max_locks_per_transaction'), '99');
   });
 
+  it('a standby that would refuse writes could not take over', async () => {
+    await startStandby();
+    const unfit = async () => (await standby.server.fitness(never)).unfit;
+    await standby.member.ask('ALTER SYSTEM SET default_transaction_read_only = on');
+    await standby.member.ask('SELECT pg_reload_conf()');
+    await eventually(async () => /default_transaction_read_only is on/.test((await unfit()) ?? ''));
+    await standby.member.ask('ALTER SYSTEM RESET default_transaction_read_only');
+    await standby.member.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await unfit()) === undefined);
+  });
+
   it('a standby needs a restart when the primary raises a limit, and can be promoted after it', async () => {
     await startStandby();
     assert.equal((await standby.server.fitness(never)).unfit, undefined);

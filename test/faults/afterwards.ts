@@ -70,9 +70,12 @@ async function primaryIsRight({ arena, faultCase, roles, status }: CaseState): P
   });
 }
 
-function noErrorsWhereNoneIsAllowed({ faultCase, load, status, startedAt }: CaseState): void {
+function noErrorsWhereNoneIsAllowed({ arena, faultCase, load, status, startedAt }: CaseState): void {
   if (status === undefined) return;
-  const claimed = status === 0 || primaryAfter(status, faultCase.step) === 'old';
+  // If the target of a handover fails, the old primary must be back within the same pause.
+  const isBack =
+    status === 5 && faultCase.victim === 'supervise-target' && arena.cluster.playground.agent === undefined;
+  const claimed = isBack || status === 0 || primaryAfter(status, faultCase.step) === 'old';
   if (!claimed) return;
   const { errorsAt } = expectationOf(faultCase);
   const errors = load.failures().filter(({ client }) => load.targetOf(client) !== errorsAt);

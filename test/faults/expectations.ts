@@ -89,12 +89,11 @@ export interface Expectation {
 /**
  * The further statuses that a native cluster allows:
  * - The clients may already have resumed when the step `release` begins, so a daemon that freezes then does no harm.
- * - The target's daemon promotes PostgreSQL. If it is frozen, the old primary takes over again.
+ * - The target's daemon promotes PostgreSQL. If it is not back within seconds, the old primary takes over again.
  */
-function alsoIfNative({ victim, signal, step }: Omit<FaultCase, 'name'>): readonly ExpectedStatus[] {
+function alsoIfNative(victim: Victim, step: StepName): readonly ExpectedStatus[] {
   if (step === 'release' && victim !== 'command') return [0];
-  if (signal !== 'SIGSTOP') return [];
-  return step === 'migrate' && victim === 'supervise-target' ? [5] : [];
+  return (step === 'pause' || step === 'migrate') && victim === 'supervise-target' ? [5] : [];
 }
 
 /** @param pgcmRunsPostgres true for a native cluster */
@@ -103,7 +102,7 @@ export function expectationOf({ victim, signal, step }: FaultCase, pgcmRunsPostg
   const word = words[stepNames.indexOf(step)] ?? '';
   const statuses = word.split('|').map((text) => (text === 'killed' ? text : Number(text)));
   return {
-    statuses: pgcmRunsPostgres ? [...alsoIfNative({ victim, signal, step }), ...statuses] : statuses,
+    statuses: pgcmRunsPostgres ? [...alsoIfNative(victim, step), ...statuses] : statuses,
     errorsAt: victim === 'bouncer-app' ? 'app01' : undefined,
   };
 }

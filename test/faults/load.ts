@@ -34,7 +34,7 @@ export class Load {
     table: string,
     from: { readonly targets?: readonly Target[]; readonly place?: Place } = {},
   ): Promise<Load> {
-    const statements = `create table ${table} (id bigint primary key, client int not null); alter table ${table} owner to app`;
+    const statements = `drop table if exists ${table}; create table ${table} (id bigint primary key, client int not null); alter table ${table} owner to app`;
     await cluster.output(
       await cluster.primary(),
       ...asPostgres('psql', '-X', '-q', '-d', 'app', '-c', statements),

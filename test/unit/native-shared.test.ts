@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { SharedState } from '../../src/cluster/native/shared.js';
+import type { Coordination } from '../../src/domain/coordination.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
+import { memberReport } from '../fakes/checkup.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 3, claim: undefined, highest: 3 },
@@ -18,13 +20,14 @@ describe('what a member knows from etcd', () => {
   let isDiskFull: boolean;
   let shared: SharedState;
   let revision: bigint;
+  let tell: (coordination: Coordination) => void;
   beforeEach(() => {
     [now, revision, stored, isDiskFull] = [1_000, 1n, undefined, false];
     mock.method(performance, 'now', () => now);
     shared = new SharedState({
       member: 'pg02',
       record: { follow: () => Promise.resolve() },
-      coordination: { follow: () => Promise.resolve() },
+      coordination: { follow: (listener) => Promise.resolve(void (tell = listener)) },
       memory: {
         read: () => Promise.resolve(stored),
         write: (seen) => {
@@ -68,6 +71,19 @@ describe('what a member knows from etcd', () => {
     see({ counter: 6 });
     shared.see({ kind: 'record', record, revision: 1n });
     assert.equal(shared.trusted?.counter, 6);
+  });
+
+  it('the target of a handover has some seconds, and waits for no shutdown if the old primary is a standby again', async () => {
+    await shared.run(new AbortController().signal);
+    see({});
+    const moves = [{ id: 'a', from: 'pg01', timeline: 3, to: 'pg02', handover: 1_000 }];
+    const withOld = (state: string) => {
+      tell({ members: [], maintenance: false, moves, reports: [memberReport('pg01', { state })] });
+      return [shared.requested?.handover, shared.isMoveYoung];
+    };
+    assert.deepEqual(withOld('primary'), [1_000, true]);
+    now += 6_000;
+    assert.deepEqual(withOld('standby'), [0, false]);
   });
 
   it('a claim blocks other promotions for 2 s; after a failed promotion, the next claim lasts twice as long (30 s at most)', () => {

@@ -193,7 +193,10 @@ export class SharedState {
   /** The switchover request whose target is this member. */
   get requested(): MoveRequest | undefined {
     const { move } = this;
-    return move?.to === this.#options.member ? move : undefined;
+    if (move?.to !== this.#options.member) return undefined;
+    // If the old primary is back as a standby, this member may stream from it. That stream would not end.
+    const isOver = move.handover !== undefined && this.report(move.from)?.state === 'standby';
+    return isOver ? { ...move, handover: 0 } : move;
   }
 
   /** Whether the primary may have shut down for `move`, and the target still has time to take over. */

@@ -74,7 +74,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
 
   primaryMoves(() => cluster);
 
-  it('if the primary becomes read-only, all clients are held instead of getting errors', async () => {
+  it('with default_transaction_read_only on the primary, clients can read, and nobody is held', async () => {
     await cluster.heal();
     const primary = await cluster.primary();
     const sql = (statement: string): Promise<string> =>
@@ -82,22 +82,24 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
         primary,
         ...asPostgres('psql', '-X', '-q', '-c', statement, '-c', 'SELECT pg_reload_conf()'),
       );
-    await withLoad(cluster.bouncers, async (load) => {
-      await sql('ALTER SYSTEM SET default_transaction_read_only = on');
+    await sql('ALTER SYSTEM SET default_transaction_read_only = on');
+    try {
+      const reader = await readThrough(cluster, primary);
       try {
-        await untilAll(cluster.bouncers, 'held', 20_000);
-        // Statements that started before the hold may still fail. Let them finish before counting the errors.
-        await sleep(300, never);
-        const failures = load.failures().length;
-        const acks = load.acks().length;
-        await sleep(1_500, never);
-        assert.equal(load.failures().length, failures, 'clients got errors during the hold');
-        assert.equal(load.acks().length, acks, 'clients got answers during the hold');
+        // The proxies probe the primary several times while this client reads.
+        await eventually(
+          async () => {
+            assert.deepEqual(new Set(await holds(cluster.bouncers)), new Set(['none']));
+            return reader.answers.length >= 15;
+          },
+          { limit: 60_000, every: 200, what: 'the client goes on reading' },
+        );
       } finally {
-        await sql('ALTER SYSTEM RESET default_transaction_read_only');
+        reader.stop();
       }
-      await untilAll(cluster.bouncers, 'none', 20_000);
-    });
+    } finally {
+      await sql('ALTER SYSTEM RESET default_transaction_read_only');
+    }
     await cluster.assertCalm();
   });
 

@@ -34,19 +34,13 @@ describe('the local PostgreSQL of a node', () => {
     assert.deepEqual(await postgres.probe(never), { inRecovery: false, timeline: 1, takesWrites: true });
   });
 
-  it('reports that a read-only primary accepts no writes', async () => {
+  it('takes a primary with default_transaction_read_only for a promoted server, so that no switchover waits', async () => {
     const client = await server.connect();
-    await client.query('ALTER SYSTEM SET default_transaction_read_only = on');
-    await client.query('SELECT pg_reload_conf()');
+    await client.query('ALTER ROLE ALL SET default_transaction_read_only = on');
     try {
-      let probe = await postgres.probe(never);
-      // Poll, because a backend applies a configuration reload only between queries.
-      while (probe.takesWrites) probe = await postgres.probe(never);
-      assert.deepEqual(probe, { inRecovery: false, timeline: 1, takesWrites: false });
+      assert.deepEqual(await postgres.probe(never), { inRecovery: false, timeline: 1, takesWrites: true });
     } finally {
-      await client.query('SET default_transaction_read_only = off');
-      await client.query('ALTER SYSTEM RESET default_transaction_read_only');
-      await client.query('SELECT pg_reload_conf()');
+      await client.query('ALTER ROLE ALL RESET default_transaction_read_only');
       await client.end();
     }
   });

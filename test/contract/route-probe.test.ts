@@ -75,69 +75,34 @@ describe('the probe of the primary', () => {
     await primary.stop();
   });
 
-  it('a primary accepts writes, but a standby and a read-only primary do not', async () => {
+  it('a primary accepts writes, but a standby does not', async () => {
     assert.equal(await probeOf(primary).takesWrites(address, soon()), true);
     assert.equal(await probeOf(standby).takesWrites(address, soon()), false);
-    const client = await primary.connect();
-    await client.query('ALTER ROLE postgres SET default_transaction_read_only = on');
-    assert.equal(await probeOf(primary).takesWrites(address, soon()), false);
-    await client.query('ALTER ROLE postgres RESET default_transaction_read_only');
-    await client.end();
   });
 
-  for (const [whose, setting, source] of [
-    ['the role', 'ROLE postgres', 'user'],
-    ['the role in the database', 'ROLE postgres IN DATABASE postgres', 'database user'],
-    ['the database', 'DATABASE postgres', 'database'],
-  ] as const) {
-    it(`does not treat the primary as lost if default_transaction_read_only is set for ${whose}`, async () => {
+  for (const scope of ['SYSTEM', 'ROLE ALL', 'ROLE postgres', 'DATABASE postgres']) {
+    it(`finds nothing wrong with a primary after ALTER ${scope} SET default_transaction_read_only`, async () => {
       const client = await primary.connect();
-      const { port } = primary;
-      const probe = new PostgresRouteProbe({
-        ...{ port, user: 'postgres', database: 'postgres', password: '' },
-        ...{ timeout: 10_000, keeps: true },
-      });
-      await client.query(`ALTER ${setting} SET default_transaction_read_only = on`);
+      await client.query('SET default_transaction_read_only = off');
+      const change = async (how: string, expected: string): Promise<void> => {
+        await client.query(`ALTER ${scope} ${how}`);
+        await client.query('SELECT pg_reload_conf()');
+        await eventually(async () => {
+          const fresh = await primary.connect();
+          const { rows } = await fresh.query('SHOW transaction_read_only').finally(() => fresh.end());
+          return rows[0].transaction_read_only === expected;
+        });
+      };
       try {
-        const finding = await probe.find(address, soon());
-        assert.ok(finding.kind === 'accepts', finding.kind);
-        assert.match(finding.trouble ?? '', /^default_transaction_read_only is on for role postgres in/);
-        assert.match(finding.trouble ?? '', new RegExp(`source: ${source}\\)$`));
+        await change('SET default_transaction_read_only = on', 'on');
+        assert.deepEqual(await probeOf(primary).find(address, soon()), { kind: 'writes' });
+        assert.equal(await probeOf(primary).takesWrites(address, soon()), true);
       } finally {
-        await client.query('SET default_transaction_read_only = off');
-        await client.query(`ALTER ${setting} RESET default_transaction_read_only`);
+        await change('RESET default_transaction_read_only', 'off');
         await client.end();
       }
-      // The RESET above affects only new sessions. So this check passes only if the probe opens a new connection.
-      assert.deepEqual(await probe.find(address, soon()), { kind: 'writes' });
-      probe.close();
     });
   }
-
-  it('notices, without reconnecting, that ALTER SYSTEM has made the server read-only', async () => {
-    const client = await primary.connect();
-    const { port } = primary;
-    const probe = new PostgresRouteProbe({
-      ...{ port, user: 'postgres', database: 'postgres', password: '' },
-      ...{ timeout: 10_000, keeps: true },
-    });
-    const until = (kind: string): Promise<void> =>
-      eventually(async () => (await probe.find(address, soon())).kind === kind);
-    await until('writes');
-    try {
-      await client.query('ALTER SYSTEM SET default_transaction_read_only = on');
-      await client.query('select pg_reload_conf()');
-      await until('read-only');
-      const fresh = await probeOf(primary).find(address, soon());
-      assert.equal(fresh.kind, 'read-only');
-    } finally {
-      await client.query('ALTER SYSTEM RESET default_transaction_read_only');
-      await client.query('select pg_reload_conf()');
-      await client.end();
-    }
-    await until('writes');
-    probe.close();
-  });
 
   for (const kind of ['with credentials', 'without credentials'] as const) {
     const lookerOf = ({ port }: { port: number }, timeout = 10_000): PrimaryProbe =>

@@ -90,13 +90,10 @@ export class LocalPostgres implements Postgres {
     return { inRecovery, timeline: Number(row?.['timeline'] ?? 0), takesWrites };
   }
 
+  /** default_transaction_read_only does not matter: a switchover must not keep clients waiting for it to change. */
   async #givesOutTransactionId(signal: AbortSignal): Promise<boolean> {
-    const rows = await this.#ask(
-      `BEGIN; SELECT pg_current_xact_id()::text AS xid, current_setting('transaction_read_only') AS read_only; ROLLBACK`,
-      signal,
-    );
-    const [row] = rows;
-    return typeof row?.['xid'] === 'string' && row['read_only'] === 'off';
+    const [row] = await this.#ask('BEGIN; SELECT pg_current_xact_id()::text AS xid; ROLLBACK', signal);
+    return typeof row?.['xid'] === 'string';
   }
 
   async replication(signal: AbortSignal): Promise<Replication> {

@@ -8,7 +8,7 @@ import type { ProbeFinding } from '../../domain/route-probe.js';
  */
 const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
 
-/** read_only_sql_transaction: the server is a standby, or default_transaction_read_only is on. */
+/** read_only_sql_transaction: the server is a standby. */
 const READ_ONLY = '25006';
 
 /**

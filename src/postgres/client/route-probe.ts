@@ -50,7 +50,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
 
   async takesWrites(address: Address, signal: AbortSignal): Promise<boolean> {
     try {
-      return (await this.#askAnew(address, this.#timeout, signal, false)).kind === 'writes';
+      return await this.#askAnew(address, this.#timeout, signal, false);
     } catch (error) {
       if (error instanceof PgcmError) throw error;
       throw new PgcmError(
@@ -68,29 +68,14 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
       isUrgent = this.#isUrgent;
       this.#isUrgent = false;
       const limit = this.#timeout * (isUrgent ? URGENT_SHARE : 1);
-      const answer = kept ?? (await this.#askAnew(address, limit, signal, true));
-      return this.#findingOf(answer, address);
+      if (kept ?? (await this.#askAnew(address, limit, signal, true))) return { kind: 'writes' };
+      return { kind: 'read-only', why: `PostgreSQL at ${address} accepts no writes` };
     } catch (error) {
       const finding = findingOf(error);
       // After an unanswered probe, only the next probe is urgent. The probe after that gets the full time again,
       // because the server may just be slow.
       if (finding.kind === 'silent' && !isUrgent) this.#isUrgent = true;
       return finding;
-    }
-  }
-
-  #findingOf(answer: ProbeAnswer, address: Address): ProbeFinding {
-    switch (answer.kind) {
-      case 'writes':
-        return { kind: 'writes' };
-      case 'read-only':
-        return { kind: 'read-only', why: `PostgreSQL at ${address} accepts no writes` };
-      case 'unknown': {
-        const { user, database } = this.#options;
-        const setting = `default_transaction_read_only is on for role ${user} in database ${database}`;
-        // Other roles may still be able to write, so the proxy should not hold the clients.
-        return { kind: 'accepts', trouble: `${setting} (pg_settings.source: ${answer.source})` };
-      }
     }
   }
 
@@ -103,7 +88,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
    * Runs a probe on the connection that `find` has kept open. Returns undefined if no connection to `address` is open,
    * or if the probe has failed. The caller then tries a new connection.
    */
-  async #askKept(address: Address, signal: AbortSignal): Promise<ProbeAnswer | undefined> {
+  async #askKept(address: Address, signal: AbortSignal): Promise<boolean | undefined> {
     const kept = this.#kept;
     if (kept?.isOpen !== true || kept.address !== address) {
       this.close();
@@ -126,7 +111,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
     limit: Milliseconds,
     signal: AbortSignal,
     mayKeep: boolean,
-  ): Promise<ProbeAnswer> {
+  ): Promise<boolean> {
     const session = new ProbeSession(this.#options, address, () => {
       if (this.#kept !== session) return;
       this.#isUrgent = true;
@@ -138,10 +123,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
         await session.connect();
         return await session.ask();
       });
-      // `unknown` means that default_transaction_read_only is on for this login. Do not keep such a connection: only a
-      // new login would notice that the setting has been corrected.
-      const isUseful = answer.kind !== 'unknown';
-      keep = isUseful && mayKeep && this.#options.keeps === true && session.isOpen;
+      keep = mayKeep && this.#options.keeps === true && session.isOpen;
       if (keep) this.#kept = session;
       return answer;
     } finally {
@@ -160,37 +142,13 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
 }
 
 /**
- * Whether the server accepts writes.
- *
- *     writes      the server has assigned a transaction id
- *     read-only   the server is a standby, or its configuration allows no writes
- *     unknown     this login is read-only, but other logins might not be. `source` is pg_settings.source for
- *                 default_transaction_read_only
- */
-type ProbeAnswer =
-  | { readonly kind: 'writes' | 'read-only' }
-  | { readonly kind: 'unknown'; readonly source: string };
-
-/**
- * Asks for a transaction id. If the server returns an id, the server accepts writes. The query does not call
- * pg_current_xact_id() in two cases:
- *
- * - On a standby, because the function would fail.
- * - In a read-only transaction, because the function would return an id although writes fail.
+ * Asks for a transaction id, which only a primary can assign. default_transaction_read_only does not matter: such a
+ * primary serves reads, and nothing replaces it, so its clients would wait in vain.
  */
 const QUERY = `BEGIN;
 SET LOCAL search_path = ${SAFE_SEARCH_PATH};
-SELECT CASE WHEN pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on' THEN NULL
-            ELSE pg_current_xact_id()::text END AS xid,
-       CASE WHEN NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'on' THEN
-            (SELECT source FROM pg_settings WHERE name = 'default_transaction_read_only') END AS source;
+SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_current_xact_id()::text END AS xid;
 ROLLBACK`;
-
-/**
- * Values of pg_settings.source for a setting that affects only some logins. Such a setting comes from ALTER ROLE, ALTER
- * DATABASE or PGOPTIONS.
- */
-const LOGIN_SOURCES = new Set(['user', 'database user', 'database', 'client']);
 
 /** A connection that asks a PostgreSQL whether it accepts writes. */
 class ProbeSession {
@@ -221,16 +179,15 @@ class ProbeSession {
     await this.#pg.connect();
   }
 
-  /** @throws any error from the `pg` library */
-  async ask(): Promise<ProbeAnswer> {
+  /**
+   * @returns whether the server accepts writes
+   * @throws any error from the `pg` library
+   */
+  async ask(): Promise<boolean> {
     const results = (await this.#pg.client.query(QUERY)) as unknown as readonly {
-      rows: readonly { xid?: unknown; source?: unknown }[];
+      rows: readonly { xid?: unknown }[];
     }[];
-    const row = results.flatMap(({ rows }) => rows)[0];
-    if (typeof row?.xid === 'string') return { kind: 'writes' };
-    const source = row?.source;
-    const isOwn = typeof source === 'string' && LOGIN_SOURCES.has(source);
-    return isOwn ? { kind: 'unknown', source } : { kind: 'read-only' };
+    return typeof results.flatMap(({ rows }) => rows)[0]?.xid === 'string';
   }
 
   /** Closes the socket without a graceful disconnect, because a frozen server would not answer. */

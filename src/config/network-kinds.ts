@@ -110,6 +110,28 @@ export function network(): Kind<string> {
   });
 }
 
+/** An IPv4 address that a host can have, or nothing. */
+export function optionalIPv4(): Kind<string> {
+  const base = text({ empty: 'allowed' }, 'ADDRESS');
+  const read = (value: string): Reading<string> => {
+    if (value === '') return { ok: true, value };
+    if (!/^\d+(\.\d+){3}$/.test(value)) {
+      const example = 'such as 10.0.0.100, without a prefix length or a port';
+      return { ok: false, why: `${quote(value)} is not an IPv4 address ${example}` };
+    }
+    try {
+      return { ok: true, value: parseAddress(value) };
+    } catch (error) {
+      return { ok: false, why: describeError(error) };
+    }
+  };
+  return {
+    ...base,
+    read,
+    readToml: (value) => (typeof value === 'string' ? read(value) : base.readToml(value)),
+  };
+}
+
 /** A pair such as `pg01=10.0.0.1`: the cluster manager's name for a node, and the IP address of PostgreSQL there. */
 export function memberAddress(): Kind<string> {
   return addressKind('NAME=ADDRESS', (value) => {

@@ -22,6 +22,7 @@ import {
   httpAddress,
   memberAddress,
   network,
+  optionalIPv4,
   patroniUrl,
 } from './network-kinds.js';
 import { outputBlocks } from './output-blocks.js';
@@ -171,6 +172,15 @@ export const options = {
       'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes ' +
       'control of this database, and keeps its data, settings and clients. If not set, pgcm creates a new ' +
       'database.',
+  }),
+  vip: option({
+    kind: optionalIPv4(),
+    default: '',
+    commands: ['init', 'show-uri', 'renew'],
+    explain:
+      'A virtual IP address for clients without a PgBouncer of their own. One database host at a time has this ' +
+      'address. It must be unused, and in the subnet of the database hosts. Needs the package keepalived. pgcm ' +
+      'keeps this option up to date in the configuration file of each host.',
   }),
 
   // etcd

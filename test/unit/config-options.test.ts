@@ -63,6 +63,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'token-file': '',
   app: 'true',
   existing: '/srv/main',
+  vip: '10.0.0.100',
   hosts: '2',
   'etcd-namespace': '/site "a"\\',
   'etcd-endpoints': 'https://a:2379,https://b:2379',

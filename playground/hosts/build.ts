@@ -11,7 +11,7 @@ const recipe = 1;
 
 /** The playground's hosts can install these packages and their dependencies without network access. */
 const packages = [
-  ...['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'lintian'],
+  ...['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'keepalived', 'lintian'],
   ...packagesForLocalNode(),
 ];
 
@@ -22,8 +22,16 @@ const deadlineMs = 30 * 60_000;
  */
 const kept = 2;
 
+/** Debian packages that are installed on the hosts from the start. */
+export interface Preinstalled {
+  /** Each name has its own cache folder, so that the builds do not evict each other. */
+  readonly name: string;
+  readonly packages: readonly string[];
+}
+
 export interface BuildRequest {
   readonly release: Release;
+  readonly preinstalled?: Preinstalled | undefined;
   readonly environment: NodeJS.ProcessEnv;
   readonly paths: PlaygroundPaths;
   readonly log: (line: string) => void;
@@ -35,10 +43,11 @@ export interface BuildRequest {
  * hosts-build.sh builds it first. The build needs network access.
  */
 export async function ensureBuild(request: BuildRequest): Promise<string> {
-  const { release, environment, paths, log, signal } = request;
-  const cache = join(cacheRoot(environment), 'hosts', release.name);
+  const { release, preinstalled, environment, paths, log, signal } = request;
+  const cache = join(cacheRoot(environment), 'hosts', release.name, preinstalled?.name ?? '');
+  const installed = preinstalled?.packages ?? [];
   const key = createHash('sha256')
-    .update([recipe, ...packages].join('\n'))
+    .update([recipe, ...packages, ...installed].join('\n'))
     .digest('hex')
     .slice(0, 16);
   const finished = join(cache, 'builds', key);
@@ -54,7 +63,7 @@ export async function ensureBuild(request: BuildRequest): Promise<string> {
     const status = await runBuildScript(
       'hosts-build.sh',
       ['--mount', '--pid', '--ipc', '--uts'],
-      [building, join(cache, 'archives'), release.name, ...packages],
+      [building, join(cache, 'archives'), release.name, installed.join(','), ...packages],
       { paths, log, signal: AbortSignal.any([signal, lock.lost]), timeoutMs: deadlineMs, logFile },
     );
     if (status !== 0) throw buildError(`the installation of Debian ${release.name} failed`, logFile);

@@ -7,7 +7,7 @@ import { makePrivate, playgroundPaths, script, type PlaygroundPaths } from '../p
 import { findWorld } from '../processes.js';
 import { chooseRelease } from '../release.js';
 import { endWorld } from '../world-process.js';
-import { ensureBuild } from './build.js';
+import { ensureBuild, type Preinstalled } from './build.js';
 import { newCgroup } from './cgroup.js';
 
 export interface HostsOptions {
@@ -15,6 +15,7 @@ export interface HostsOptions {
   readonly name: string;
   /** Code name of the Debian release. The default is the value of PGCM_RELEASE, or the release of this machine. */
   readonly release?: string | undefined;
+  readonly preinstalled?: Preinstalled;
   readonly environment?: NodeJS.ProcessEnv;
   readonly log?: (line: string) => void;
   readonly signal?: AbortSignal;
@@ -54,7 +55,14 @@ export class Hosts {
     makePrivate(paths.logs);
     try {
       const release = chooseRelease(options.release, environment);
-      const build = await ensureBuild({ release, environment, paths, log, signal });
+      const build = await ensureBuild({
+        release,
+        preinstalled: options.preinstalled,
+        environment,
+        paths,
+        log,
+        signal,
+      });
       await startFirstProcess(paths, build);
       return Hosts.attach(name, environment);
     } catch (error) {
@@ -111,6 +119,11 @@ export class Hosts {
   /** Copies a local file to the simulated host. */
   async copy(file: string, host: string, path: string): Promise<void> {
     await this.control(host, 'copy', file, path);
+  }
+
+  /** Copies a file of the simulated host to this machine. */
+  async fetch(host: string, path: string, file: string): Promise<void> {
+    await this.control(host, 'fetch', path, file);
   }
 
   /** Simulates a power loss by killing all processes of the host. */

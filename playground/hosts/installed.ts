@@ -17,14 +17,21 @@ export type ReadmeHost = keyof typeof readmeHosts;
 
 const names = Object.keys(readmeHosts) as readonly ReadmeHost[];
 
-const install = 'apt-get install --yes ./pgcm.deb';
-
 /** An installation can take minutes on a busy machine. */
 const patient = { timeoutMs: 10 * 60_000 };
 
 /** Builds the Debian package, unless the previous build is still up to date. @returns the path of the package */
 export async function debianPackage(): Promise<string> {
-  const command = [join(repository, 'scripts/run.mjs'), 'package'];
+  return outputOf('scripts/run.mjs', 'package', '--no-pgbouncer');
+}
+
+/** Builds the backport of PgBouncer for Debian 12, unless there is an earlier build. @returns the path of the package */
+export async function pgbouncerPackage(): Promise<string> {
+  return outputOf('scripts/package/pgbouncer/main.mjs');
+}
+
+async function outputOf(script: string, ...args: readonly string[]): Promise<string> {
+  const command = [join(repository, script), ...args];
   const { stdout } = await promisify(execFile)(process.execPath, command, { timeout: 15 * 60_000 });
   return stdout.trim();
 }
@@ -34,13 +41,20 @@ export interface ReadmeHostsOptions extends HostsOptions {
   readonly isInstalled: boolean;
   /** The path of the package. The default is the package of this checkout. */
   readonly file?: string;
+  /**
+   * Whether to install the PgBouncer of the Debian release, although it is too old on Debian 12. The default is true if
+   * `file` is given, because earlier releases of pgcm came without the backport.
+   */
+  readonly keepsDebiansPgbouncer?: boolean;
 }
 
-/** Boots the four hosts from the README's installation example. Each gets the pgcm package as /root/pgcm.deb. */
+/** Boots the four hosts from the README's installation example. Each gets /root/pgcm.deb and /root/pgbouncer.deb. */
 export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Hosts> {
-  const { isInstalled, log = () => undefined } = options;
+  const { isInstalled, keepsDebiansPgbouncer = options.file !== undefined, log = () => undefined } = options;
+  const install = `apt-get install --yes ./pgcm.deb${keepsDebiansPgbouncer ? '' : ' --with-source ./pgbouncer.deb'}`;
   log('building the Debian package of pgcm');
   const file = options.file ?? (await debianPackage());
+  const pgbouncer = await pgbouncerPackage();
   const hosts = await Hosts.create(options);
   try {
     for (const name of names) {
@@ -50,6 +64,7 @@ export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Host
       await hosts.up(name, readmeHosts[name], original);
       if (original !== undefined) continue;
       await hosts.copy(file, name, '/root/pgcm.deb');
+      await hosts.copy(pgbouncer, name, '/root/pgbouncer.deb');
       if (!isInstalled) continue;
       log(`${name}: ${install}`);
       await hosts.check(name, install, patient);

@@ -8,6 +8,7 @@
 #   start            boot the host again, with the data on its disk
 #   run ARG...       run `systemd-run ARG...` on the host
 #   copy FILE PATH   copy a file of this machine to the host
+#   fetch PATH FILE  copy a file of the host to this machine
 #   kill             cut the power
 #   off              shut down
 #   cut, heal        unplug the network cable, and plug it in again
@@ -86,6 +87,7 @@ create) create "$@" && start ;;
 start) start ;;
 run) on_host systemd-run --quiet --collect --working-directory=/root --setenv=HOME=/root --setenv=LANG=C.UTF-8 "$@" ;;
 copy) cp "$1" "/proc/$(leader)/root/$2" ;;
+fetch) cp "/proc/$(leader)/root/$1" "$2" ;;
 kill) card down && kill -KILL "$(leader)" && ended ;;
 off) kill "$(cat "$own/pid")" && ended && card down ;;
 cut) ip link set "$host" down ;;

@@ -1,22 +1,23 @@
 #!/bin/sh
 # Build the root folder from which the test hosts of one Debian release boot.
-# Usage: hosts-build.sh MARKER DIRECTORY ARCHIVES RELEASE PACKAGE...
+# Usage: hosts-build.sh MARKER DIRECTORY ARCHIVES RELEASE INSTALLED PACKAGE...
 #   MARKER     a tag on the command line, by which `playground down` finds this process
 #   DIRECTORY  the build folder. The script builds the root folder in DIRECTORY/result/root. It unpacks the program
 #              systemd-nspawn into DIRECTORY/result/nspawn. Everything else in DIRECTORY is temporary
 #   ARCHIVES   folder for downloaded .deb files; they are kept for the next build
+#   INSTALLED  packages to install, separated by commas. May be empty
 #   PACKAGE    a package to download, but not to install. The hosts can install it later without a network.
 # Runs in its own mount and PID namespaces.
 set -eu
 . "$(dirname "$0")/chroot.sh"
 . "$(dirname "$0")/packages.sh"
-directory=$2 archives=$3 release=$4
+directory=$2 archives=$3 release=$4 installed=$5
 result=$directory/result
 base=$result/root
-shift 4
+shift 5
 
 mkdir -p "$result"
-make_base systemd-sysv,dbus,iproute2
+make_base "systemd-sysv,dbus,iproute2${installed:+,$installed}"
 mount_system "$base"
 cat /etc/resolv.conf >"$base/etc/resolv.conf"
 

@@ -10,10 +10,11 @@ import { prepare } from '../lib/setup.mjs';
 import { architectures, ownArchitecture } from './architectures.mjs';
 import { addControl, addDocuments, addProgram, addSystemFiles, setModes } from './files.mjs';
 import { chooseNode } from './node.mjs';
+import { providePgbouncer } from './pgbouncer/backport.mjs';
 import { run } from './run.mjs';
 import { dateOfCheckout, packageVersion } from './version.mjs';
 
-export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}] [--local-node]
+export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}] [--local-node] [--no-pgbouncer]
 
 Builds dist/pgcm_VERSION_ARCH.deb, and prints the path of this file. If nothing has changed since the last run, the
 package is not built again.
@@ -21,8 +22,14 @@ package is not built again.
 The package includes Node.js. If micromamba is installed, it downloads Node.js from conda-forge. Otherwise the package
 gets the Node.js that runs this command. If that is Debian's own Node.js, the package depends on it instead.
 
-  --arch ARCH    the architecture of the hosts (default: that of this machine). Any other one needs micromamba
-  --local-node   use the Node.js that runs this command, even if micromamba is installed
+Also builds dist/pgbouncer_bpo12_ARCH.deb: Debian 13's newest PgBouncer, compiled for Debian 12, whose own PgBouncer
+cannot pool prepared statements. This needs apt and a Debian mirror, but no compiler and no root. If it fails, the
+command says why, and its exit status is still 0.
+
+  --arch ARCH     the architecture of the hosts (default: that of this machine). Any other one needs micromamba, and
+                  gets no PgBouncer
+  --local-node    use the Node.js that runs this command, even if micromamba is installed
+  --no-pgbouncer  build only pgcm's package
 `;
 
 /** Where the package installs pgcm. */
@@ -43,7 +50,7 @@ const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'package.json', 'package-lock.js
 
 /** @returns the exit status */
 export async function buildPackage(args) {
-  const { architecture, isLocal } = optionsOf(args);
+  const { architecture, isLocal, withPgbouncer } = optionsOf(args);
   prepare(false);
   const { version } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const cache = inRepository('dist', 'package');
@@ -63,19 +70,40 @@ export async function buildPackage(args) {
     () => say('waiting until another command has finished preparing this checkout'),
     () => buildIfChanged(deb, request),
   );
+  if (withPgbouncer) addPgbouncer(architecture);
   process.stdout.write(`${deb}\n`);
   return 0;
+}
+
+/** A failure is only reported, because pgcm's package is complete without PgBouncer's. */
+function addPgbouncer(architecture) {
+  try {
+    if (architecture !== ownArchitecture) {
+      throw new Problem(`PgBouncer for Debian 12 on ${architecture} can be built only on such a machine.`);
+    }
+    const deb = providePgbouncer({ looksForUpdate: true });
+    say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    for (const line of error.lines) say(line);
+    say('Install pgcm without that file: apt install ./pgcm.deb');
+    say(
+      'Debian 13 needs nothing else. On Debian 12, most drivers then need the session endpoint: see docs/connect.md',
+    );
+  }
 }
 
 function optionsOf(args) {
   const options = {
     arch: { type: 'string', default: ownArchitecture },
     'local-node': { type: 'boolean', default: false },
+    'no-pgbouncer': { type: 'boolean', default: false },
   };
   try {
     const { values } = parseArgs({ args, options });
     const architecture = String(values.arch);
-    if (Object.hasOwn(architectures, architecture)) return { architecture, isLocal: values['local-node'] };
+    if (Object.hasOwn(architectures, architecture))
+      return { architecture, isLocal: values['local-node'], withPgbouncer: !values['no-pgbouncer'] };
     throw new Error(`--arch: '${architecture}' is not ${Object.keys(architectures).join(' or ')}`);
   } catch (error) {
     throw new Problem(`${error.message} (see: npm run package -- --help)`, 2);

@@ -5,6 +5,7 @@ import { Problem } from '../lib/problem.mjs';
 const installation = {
   'aarch64-linux-gnu-strip': 'apt install binutils-aarch64-linux-gnu',
   'x86_64-linux-gnu-strip': 'apt install binutils-x86-64-linux-gnu',
+  'apt-get': 'build on Debian or Ubuntu',
   readelf: 'apt install binutils',
 };
 
@@ -14,10 +15,13 @@ export function isInstalled(program) {
 
 /**
  * Runs a program, and waits until it exits. The variables in `environment` are added to the program's environment.
+ * @param {string} [folder] the program's working directory
  * @returns the program's stdout
  */
-export function run(program, args, environment = {}) {
+export function run(program, args, environment = {}, folder = process.cwd()) {
   const result = spawnSync(program, args, {
+    cwd: folder,
+    timeout: 30 * 60_000,
     encoding: 'utf8',
     env: { ...process.env, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -5,6 +5,7 @@ import { compiled, filesBelow, inRepository, repository } from '../lib/checkout.
 import { seconds } from '../lib/say.mjs';
 import { endLeftPlaygrounds, endSharedPlayground, sharedPlayground } from './left-playgrounds.mjs';
 import { WHOLE_MACHINE } from './jobs.mjs';
+import { providePgbouncer } from './pgbouncer.mjs';
 import { countLine, print, total } from './results.mjs';
 import { runTestFile } from './test-file.mjs';
 
@@ -128,6 +129,7 @@ async function runOne(kind, file, folder, { stage, namePattern, isAlone, signal,
   const held = [];
   const write = isAlone ? print : (text) => held.push(text);
   write(`-- ${stage}: ${name}\n`);
+  if (inLayer) await providePgbouncer(signal);
   const usesPlayground = kind === 'acceptance';
   if (usesPlayground) mkdirSync(folder, { mode: 0o700, recursive: true });
   try {

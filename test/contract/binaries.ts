@@ -1,3 +1,6 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { repository } from '../../playground/paths.js';
 import { chooseRelease, postgresPlaces } from '../../playground/release.js';
 
 const chosen = process.env['PGCM_POSTGRESQL'] ?? '';
@@ -8,3 +11,14 @@ const chosen = process.env['PGCM_POSTGRESQL'] ?? '';
  */
 export const BINARIES =
   chosen === '' ? postgresPlaces(chooseRelease(undefined, {})).programs : `/usr/lib/postgresql/${chosen}/bin`;
+
+/** `new` is the backport that the README installs on Debian 12. `old` is Debian 12's own version, 1.18. */
+export type PgBouncerVersion = 'new' | 'old';
+
+/** The path of PgBouncer. Both versions run on every Debian release. The default is the release's own PgBouncer. */
+export function pgbouncerProgram(version?: PgBouncerVersion): string {
+  if (version === undefined) return existsSync('/usr/sbin/pgbouncer') ? '/usr/sbin/pgbouncer' : 'pgbouncer';
+  const program = join(repository, 'dist/pgbouncer', version);
+  if (existsSync(program)) return program;
+  throw new Error(`${program} has not been built. To build it, or to see what is missing: npm run package`);
+}

@@ -1,8 +1,9 @@
-import { chmodSync, chownSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
 import { PgBouncer } from '../../src/pgbouncer/console.js';
 import { eventually } from '../support/eventually.js';
+import { pgbouncerProgram, type PgBouncerVersion } from './binaries.js';
 import { freePort, serverFolder, serverIdentity, ServerProcess } from './server-process.js';
 
 export interface PgBouncerServer {
@@ -41,6 +42,8 @@ export interface PgBouncerServerOptions {
   readonly timeout?: number;
   readonly user?: string;
   readonly password?: string;
+  /** The default is the PgBouncer of the Debian release on which the tests run. */
+  readonly version?: PgBouncerVersion;
 }
 
 /** The contents of PgBouncer's auth_file. The password for the admin console is "secret". */
@@ -49,6 +52,7 @@ const USERS = '"postgres" ""\n"pgbouncer" "secret"\n"visitor" ""\n';
 /** Starts a PgBouncer with transaction pooling, in a temporary folder, on a free port of this machine. */
 export async function startPgBouncer(options: PgBouncerServerOptions): Promise<PgBouncerServer> {
   const { databases, timeout = 10_000, user = 'pgbouncer', password = '' } = options;
+  const program = pgbouncerProgram(options.version);
   const folder = serverFolder('bouncer');
   const port = await freePort();
   const iniFile = join(folder.path, 'pgbouncer.ini');
@@ -91,10 +95,7 @@ ${options.settings ?? ''}
   };
   let server: ServerProcess | undefined;
   const start = async (): Promise<void> => {
-    const started = new ServerProcess(
-      existsSync('/usr/sbin/pgbouncer') ? '/usr/sbin/pgbouncer' : 'pgbouncer',
-      [iniFile],
-    );
+    const started = new ServerProcess(program, [iniFile]);
     server = started;
     await eventually(async () => {
       if (!started.running)

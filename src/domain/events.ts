@@ -75,6 +75,7 @@ export const events = {
   routeError: 'route.error',
   templateError: 'template.error',
   clientListError: 'client_list.error',
+  clientListPassword: 'client_list.password',
   outputApplied: 'output.applied',
   outputError: 'output.error',
   outputRecovered: 'output.recovered',

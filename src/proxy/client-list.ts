@@ -7,6 +7,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { writeConfigFile } from '../templates/replace-file.js';
 import { sleep } from '../util/deadline.js';
 import type { Service } from '../util/service-group.js';
+import { endRefusedWaits } from './refused-logins.js';
 
 /** A role that may log in to PgBouncer. `secret` is its password, or the SCRAM hash from PostgreSQL. */
 export interface ClientRole {
@@ -26,6 +27,10 @@ export interface ClientListOptions {
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
+  /** Whether the proxy makes clients wait on purpose. Without this function, no waiting client is disconnected. */
+  readonly isPaused?: () => boolean;
+  /** How often the roles are copied; by default every 5 s. */
+  readonly interval?: Milliseconds;
   readonly log: Log;
 }
 
@@ -44,11 +49,13 @@ export class ClientList implements Service {
   readonly #options: ClientListOptions;
   #failures = 0;
   /**
-   * Whether PgBouncer has read the current file. The proxy sends RELOAD to PgBouncer at startup, so this field starts
-   * as true. If it started as false, this class would send a needless second RELOAD, which can cause errors for
-   * clients: see docs/decisions/0004-login-retry.md.
+   * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
+   * starts empty. A needless second RELOAD can cause errors for clients: see docs/decisions/0004-login-retry.md.
    */
-  #isLoaded = true;
+  readonly #outdated = new Set<Bouncer>();
+  /** The roles that have lost a password since this process started. */
+  readonly #changed = new Set<string>();
+  #secrets: ReadonlyMap<string, string> = new Map();
 
   constructor(options: ClientListOptions) {
     this.#options = options;
@@ -66,22 +73,49 @@ export class ClientList implements Service {
         const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
         this.#options.log.warn(events.clientListError, { error: describeError(thrown) }, text);
       }
-    } while ((await sleep(INTERVAL, signal)) === 'elapsed');
+    } while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed');
   }
 
   async #update(signal: AbortSignal): Promise<void> {
-    const { file, admin, bouncers, primary, ask, afterReload } = this.#options;
+    const { file, admin, bouncers, primary, ask } = this.#options;
     const address = primary();
     if (address === undefined) return;
-    const roles = [admin, ...(await ask(address, signal))];
-    const text = roles.map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
-    if ((await writeConfigFile(file, text, signal)) === 'written') this.#isLoaded = false;
-    if (this.#isLoaded) return;
-    for (const bouncer of bouncers) {
+    const roles = await ask(address, signal);
+    const text = [admin, ...roles].map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
+    if ((await writeConfigFile(file, text, signal)) === 'written')
+      for (const bouncer of bouncers) this.#outdated.add(bouncer);
+    this.#noteChanges(roles);
+    // A PgBouncer that is down must not keep the new passwords from the others.
+    const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  #noteChanges(roles: readonly ClientRole[]): void {
+    const secrets = new Map(roles.map(({ name, secret }) => [name, secret]));
+    for (const [role, secret] of this.#secrets) {
+      if (secrets.get(role) === secret) continue;
+      this.#changed.add(role);
+      if (!secrets.has(role)) continue;
+      const text =
+        'the password of this role has changed. Until a client logs in with it on a port, the PgBouncer of that port ' +
+        'cannot open new connections to PostgreSQL for the clients that are already connected';
+      this.#options.log.info(events.clientListPassword, { role }, text);
+    }
+    this.#secrets = secrets;
+  }
+
+  async #serve(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    const { afterReload, isPaused, log } = this.#options;
+    if (this.#outdated.has(bouncer)) {
       await bouncer.reload(signal);
       await afterReload(bouncer, signal);
+      this.#outdated.delete(bouncer);
     }
-    this.#isLoaded = true;
+    if (this.#changed.size === 0 || isPaused?.() !== false) return;
+    for (const role of await endRefusedWaits(bouncer, this.#changed, signal)) {
+      const text = 'pgcm has disconnected waiting clients of this role, so that they log in with its new password';
+      log.warn(events.clientListPassword, { role, bouncer: bouncer.name }, text);
+    }
   }
 }
 

@@ -34,6 +34,31 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
   });
 
+  it('reaches every PgBouncer while one of them is down, and that one when it is back', async () => {
+    const stop = new AbortController();
+    const [down, up] = [new FakeBouncer(), new FakeBouncer()];
+    const reload = down.reload.bind(down);
+    down.reload = () => Promise.reject(new PgcmError('unavailable', 'no answer'));
+    const reloaded: unknown[] = [];
+    const list = new ClientList({
+      ...{ file: join(folder, 'two.txt'), bouncers: [down, up], log: new FakeLog(), interval: 5 },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.resolve([]),
+      afterReload: (bouncer) => Promise.resolve(void reloaded.push(bouncer === up ? 'up' : 'down')),
+    });
+    const running = list.run(stop.signal);
+    try {
+      await eventually(() => reloaded.length === 1);
+      down.reload = reload;
+      await eventually(() => reloaded.length === 2);
+    } finally {
+      stop.abort();
+      await running;
+    }
+    assert.deepEqual(reloaded, ['up', 'down']);
+  });
+
   it('is not reloaded when the proxy restarts and finds the same roles', async () => {
     const file = join(folder, 'unchanged.txt');
     writeFileSync(file, '"pgbouncer" "x"\n');

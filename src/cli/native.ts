@@ -23,6 +23,7 @@ import { disconnectStandbys } from '../postgres/server/disconnect.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
+import { countReaders } from '../postgres/server/readers.js';
 import { ownAddresses } from '../setup/host.js';
 import { hostStore } from '../setup/roster.js';
 import { PostgresServer } from '../postgres/server/server.js';
@@ -118,6 +119,7 @@ export async function nativeOptions(
     silence: config['silence-timeout'],
     hang: config['hang-timeout'],
     isolation: config['isolation-timeout'],
+    readers: { count: (signal) => countReaders(local, signal), timeout: config['drain-timeout'] },
     strict: config['sync-mode'] === 'strict',
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,

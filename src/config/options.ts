@@ -523,6 +523,15 @@ export const options = {
       'primary read stale data. So after this time, pgcm stops the primary, unless every promotable ' +
       'standby still streams from it.',
   }),
+  'drain-timeout': option({
+    kind: duration(),
+    default: 10_000,
+    commands: ['supervise'],
+    explain:
+      'Only if pgcm runs PostgreSQL: how long read-only transactions may take to end before pgcm restarts, ' +
+      'repairs or promotes this standby. New transactions already go elsewhere, and no client is paused ' +
+      'meanwhile. A failover never waits.',
+  }),
   'patroni-urls': option({
     kind: list(patroniUrl(), { distinct: true, empty: 'allowed' }),
     default: [],

@@ -27,6 +27,8 @@ export interface Member {
   readonly lag?: number | undefined;
   /** The reason why the cluster manager never promotes this member. Undefined if the member can be promoted. */
   readonly barred?: string | undefined;
+  /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
+  readonly draining?: boolean | undefined;
 }
 
 /** Which member is the primary. The cluster manager may also show no primary, or several primaries. */
@@ -195,6 +197,17 @@ export interface BuiltInManager {
 
   /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
   readonly couldTakeOver: (member: string) => boolean;
+
+  /**
+   * On the primary: sends the read-only clients of a standby elsewhere, and waits up to `limit` until they have left.
+   * They return when `stillWanted` throws.
+   */
+  readonly drain?: (
+    member: string,
+    limit: Milliseconds,
+    stillWanted: (signal: AbortSignal) => Promise<void>,
+    signal: AbortSignal,
+  ) => Promise<void>;
 
   /** Present if the topology says `handsOver`. */
   readonly handover?: HandoverControl | undefined;

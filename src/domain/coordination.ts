@@ -1,4 +1,5 @@
 import type { Address } from './address.js';
+import type { ReaderState } from './readers.js';
 import type { Milliseconds } from './time.js';
 
 /**
@@ -59,6 +60,10 @@ export interface MemberReport {
    * problem. At most 1000 characters.
    */
   readonly problem?: string | undefined;
+  /** Whether read-only clients may use this member. Absent in the reports of earlier releases. */
+  readonly readers?: ReaderState | undefined;
+  /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */
+  readonly drain?: string | undefined;
 }
 
 /** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */

@@ -106,6 +106,7 @@ export const events = {
 
   nativeDecision: 'native.decision',
   nativePromoted: 'native.promoted',
+  nativeDrain: 'native.drain',
   nativeHandedOver: 'native.handed_over',
   nativeRepaired: 'native.repaired',
   nativeCopy: 'native.copy',

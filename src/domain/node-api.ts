@@ -114,7 +114,7 @@ export interface NodeService {
   probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe>;
   /** Runs CHECKPOINT on this node. */
   checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void>;
-  /** On the primary: makes a standby synchronous, and waits for its replay. See `Topology.handsOver`. */
+  /** On the primary: makes a standby synchronous, and waits for its replay and its readers. See `Topology.handsOver`. */
   prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
   /** Terminates backends with long transactions. */
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;

@@ -29,7 +29,8 @@ export interface RouteView {
   readonly standbys: readonly ViewedMember[];
   /**
    * The members to which read-only clients may be sent. If no standby is healthy and the option replica-fallback is
-   * "primary", this list contains the primary.
+   * "primary", this list contains the primary. A standby that is about to be stopped or promoted is listed only if
+   * readers have nowhere else to go.
    */
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except the excluded members (see `refused`). */
@@ -80,11 +81,13 @@ export function routeView(
   const standbys = members.filter(({ role }) => role === 'standby');
   const healthy = standbys.filter((member) => member.healthy);
   const primary = members.find(({ role }) => role === 'primary') ?? unnamedPrimary(host);
+  const draining = new Set(topology?.members.filter((one) => one.draining === true).map(({ name }) => name));
+  const staying = healthy.filter(({ name }) => !draining.has(name));
   return {
     host,
     sync: healthy.find(({ syncState }) => syncState === 'sync'),
     standbys,
-    replicas: healthy.length === 0 && fallback === 'primary' ? [primary] : healthy,
+    replicas: staying.length > 0 ? staying : fallback === 'primary' ? [primary] : healthy,
     members,
     cluster: topology && {
       systemIdentifier: topology.systemIdentifier,

@@ -183,6 +183,8 @@ export interface PublishedMember {
   /** The replication lag in bytes, if known. It is rounded, so that the record in etcd rarely changes. */
   readonly lag: number | undefined;
   readonly up: boolean;
+  /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
+  readonly draining?: boolean | undefined;
 }
 
 /** What a switchover would do now. The result of --dry-run. */

@@ -192,8 +192,14 @@ export class SuperviseNode implements NodeService {
   }
 
   async prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState> {
-    await this.#parts.gate.pass(mandate, signal);
-    return prepareTarget(this.#parts, order, signal);
+    const { gate, manager } = this.#parts;
+    await gate.pass(mandate, signal);
+    const [state] = await Promise.all([
+      prepareTarget(this.#parts, order, signal),
+      // Readers return to the target if the switchover ends without a move, or if its command dies.
+      manager.builtIn?.drain?.(order.member, order.timeout, (on) => gate.pass(mandate, on), signal),
+    ]);
+    return state;
   }
 
   async terminate(

@@ -32,7 +32,7 @@ export function viewOf(parts: ViewParts): PublishedTopology {
 }
 
 function viewOfMember(
-  { name, role, syncState, online, unclean, lag: knownLag }: Topology['members'][number],
+  { name, role, syncState, online, unclean, lag: knownLag, draining }: Topology['members'][number],
   { primary, addressOf, senders, previous }: ViewParts,
 ): PublishedMember {
   // If this process does not know the member's address yet, keep the one that was last published.
@@ -49,6 +49,7 @@ function viewOfMember(
     syncState: isPrimary ? 'unknown' : syncState,
     lag: isPrimary || lag === undefined ? undefined : rounded(lag),
     up: online && !unclean,
+    ...(draining === true && !isPrimary ? { draining } : {}),
   };
 }
 

@@ -113,7 +113,8 @@ export class ClientList implements Service {
     }
     if (this.#changed.size === 0 || isPaused?.() !== false) return;
     for (const role of await endRefusedWaits(bouncer, this.#changed, signal)) {
-      const text = 'pgcm has disconnected waiting clients of this role, so that they log in with its new password';
+      const text =
+        'pgcm has disconnected waiting clients of this role, so that they log in with its new password';
       log.warn(events.clientListPassword, { role, bouncer: bouncer.name }, text);
     }
   }

@@ -45,9 +45,16 @@ describe('a password changes while clients work through a real PgBouncer', () =>
     certificates = await makeCertificates();
     execFileSync('chmod', ['-R', 'a+rX', dirname(certificates.ca)]);
     giveToServer(certificates.serverKey, 0o600);
-    const settings = { ssl: 'on', ssl_cert_file: certificates.serverCert, ssl_key_file: certificates.serverKey };
+    const settings = {
+      ssl: 'on',
+      ssl_cert_file: certificates.serverCert,
+      ssl_key_file: certificates.serverKey,
+    };
     postgres = await startPostgres({ settings });
-    writeFileSync(join(postgres.data, 'pg_hba.conf'), 'local all all trust\nhost all all all scram-sha-256\n');
+    writeFileSync(
+      join(postgres.data, 'pg_hba.conf'),
+      'local all all trust\nhost all all all scram-sha-256\n',
+    );
     admin = await postgres.connect();
     await admin.query('SELECT pg_reload_conf()');
     await admin.query(`CREATE ROLE app LOGIN; CREATE ROLE other LOGIN PASSWORD 'other'`);
@@ -66,7 +73,8 @@ describe('a password changes while clients work through a real PgBouncer', () =>
     });
     log = new FakeLog();
     stop = new AbortController();
-    const roles = 'SELECT rolname AS name, rolpassword AS secret FROM pg_authid WHERE rolpassword IS NOT NULL';
+    const roles =
+      'SELECT rolname AS name, rolpassword AS secret FROM pg_authid WHERE rolpassword IS NOT NULL';
     const list = new ClientList({
       ...{ file: join(server.folder, 'users'), bouncers: [server.bouncer], log, interval: 100 },
       admin: { name: 'pgbouncer', secret: 'secret' },

@@ -192,6 +192,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'silence-timeout': '700ms',
   'hang-timeout': '12s',
   'isolation-timeout': '13s',
+  'drain-timeout': '14s',
   'standby-password': 'hunter9',
   'standby-password-file': '',
   'maintenance-mode': 'on',

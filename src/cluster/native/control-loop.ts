@@ -18,6 +18,7 @@ import type { Handover } from './handover.js';
 import { leaveRecord } from './leave-record.js';
 import type { LocalView, Observer } from './observer.js';
 import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
+import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from './settings-keeper.js';
 import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
 import { SlotKeeper } from './slot-keeper.js';
@@ -31,6 +32,7 @@ export interface ControlLoopOptions {
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly promotion: PromotionOptions;
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
+  readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
   readonly director?: Director | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
@@ -52,6 +54,9 @@ const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
 /** Clients wait for these actions. */
 const URGENT: readonly Action[] = ['promote', 'hand-over'];
+
+/** These actions stop a standby that still works, so its readers can leave first. */
+const PLANNED_STOPS: readonly Action[] = ['restart', 'repair'];
 
 /** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
@@ -156,7 +161,7 @@ export class ControlLoop implements Service {
   }
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
-    const { director, log, shared, settings } = this.#options;
+    const { director, log, shared, settings, readers } = this.#options;
     const { view, local } = await this.#look(signal);
     await this.#deaths.note(local.state, signal);
     const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
@@ -174,7 +179,9 @@ export class ControlLoop implements Service {
       log[level](events.nativeDecision, { state: local.state, action }, text);
     }
     if (action === 'wait') settings.keep(view);
+    const hasReaders = readers?.delaysStop(PLANNED_STOPS.includes(action) && local.state === 'standby');
     if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
+    if (hasReaders === true && view.primary === 'works') return 'wait';
     await shared.remembered;
     await Promise.all([this.#slots.end(), settings.end()]);
     await this.#carryOut(action, view, local, signal);

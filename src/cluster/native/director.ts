@@ -4,6 +4,7 @@ import type { Decision, View } from './decide.js';
 import type { LoginCheck } from './login-check.js';
 import type { LocalView, Observer } from './observer.js';
 import type { PromotionOptions } from './promotion.js';
+import type { ReaderDrain } from './reader-drain.js';
 import type { SharedState } from './shared.js';
 
 /** The parts of pgcm's native cluster manager that a `Director` controls. */
@@ -14,6 +15,7 @@ export interface DirectedParts {
   readonly shared: SharedState;
   readonly server: Server;
   readonly promotion: PromotionOptions;
+  readonly readers?: Pick<ReaderDrain, 'beforeStop'>;
 }
 
 /**

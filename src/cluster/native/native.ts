@@ -34,6 +34,7 @@ import { LoginCheck } from './login-check.js';
 import { MAINTENANCE, withoutEtcd } from './obstacles.js';
 import { Observer } from './observer.js';
 import { Peers, type PeersOptions } from './peers.js';
+import { ReaderDrain, type ReaderDrainOptions } from './reader-drain.js';
 import type { Removals } from './removals.js';
 import { Reporter } from './reporter.js';
 import { SecondOpinion } from './second-opinion.js';
@@ -70,6 +71,7 @@ export interface NativeOptions {
   readonly hang: Milliseconds;
   readonly isolation: Milliseconds;
   readonly strict: boolean;
+  readonly readers: Pick<ReaderDrainOptions, 'count' | 'timeout'>;
   /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
   readonly onTurn: () => void;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
@@ -126,6 +128,7 @@ export class Native implements ClusterManager {
       // report in etcd (see second-opinion.ts).
       reporter.publish();
       loop.wake();
+      readers.wake();
       this.#lastKnown.wake();
     };
     this.#shared = new SharedState({
@@ -156,6 +159,13 @@ export class Native implements ClusterManager {
       ...{ member, shared, log, postgres: server.oldPrimary, coordination: options.coordination },
       onDue: () => loop.wake(),
     }));
+    const readers: ReaderDrain = new ReaderDrain({
+      ...{ ...options.readers, member, shared, log },
+      onChange: () => {
+        reporter.publish();
+        loop.wake();
+      },
+    });
     const settings = new SettingsKeeper({ shared, server, log, onChange });
     const observer = (this.#observer = new Observer({
       ...{ member, shared, server, local, host, opinion, logins },
@@ -188,7 +198,7 @@ export class Native implements ClusterManager {
       },
     };
     const loop: ControlLoop = new ControlLoop({
-      ...{ member, shared, observer, server, settings, store: record, promotion, handover, log },
+      ...{ member, shared, observer, server, settings, store: record, promotion, handover, readers, log },
       director,
       onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
@@ -199,7 +209,7 @@ export class Native implements ClusterManager {
       isMoving: () => (shared.coordination?.moves ?? []).length > 0,
     });
     const reporter = new Reporter({
-      ...{ member, shared, opinion, registration: options.registration },
+      ...{ member, shared, opinion, readers, registration: options.registration },
       diskHangs: () => disk.hangs || logins.hangs,
     });
     const etcdLeader = new EtcdLeader({
@@ -219,6 +229,7 @@ export class Native implements ClusterManager {
       etcdLeader,
       disk,
       logins,
+      readers,
       this.#lastKnown,
       {
         name: 'keeping the WAL archive',
@@ -229,13 +240,14 @@ export class Native implements ClusterManager {
         : {
             name: loop.name,
             run: (signal) =>
-              director.run({ loop: running, observer, logins, shared, server, promotion }, signal),
+              director.run({ loop: running, observer, logins, shared, server, promotion, readers }, signal),
           },
     ];
     const standbyHosts = new SilentHosts(options.silence, (name) => shared.member(name), probeHost);
     this.builtIn = {
       service: { name: 'the native cluster manager', run: (signal) => this.#run(services, signal) },
       handover: director === undefined ? handover : undefined,
+      drain: (...given) => readers.drain(...given),
       onRecord: (listener) => (this.#onRecord = listener),
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),

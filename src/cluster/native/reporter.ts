@@ -1,6 +1,7 @@
 import type { MemberReport } from '../../domain/coordination.js';
 import type { Registration } from '../../domain/stores.js';
 import { UNKNOWN, type LocalView } from './observer.js';
+import type { ReaderDrain } from './reader-drain.js';
 import type { SecondOpinion } from './second-opinion.js';
 import type { SharedState } from './shared.js';
 
@@ -11,6 +12,7 @@ export interface ReporterOptions {
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
   /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
   readonly diskHangs: () => boolean;
+  readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
 
@@ -51,15 +53,20 @@ export class Reporter {
   }
 
   /**
-   * Publishes the last report again, and updates only two of its fields: `asks` and `answers`. A standby uses `asks` to
-   * ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion).
+   * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
+   * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
+   * and `readers`, see ReaderDrain.
    */
   publish(): void {
     if (this.#lastReport === undefined) return;
-    const { member, shared, opinion, registration } = this.#options;
+    const { member, shared, opinion, readers, registration } = this.#options;
     const { question, answer } = opinion;
     const isPrimary = shared.trusted?.primary === member;
-    registration.set({ ...this.#lastReport, asks: question, answers: isPrimary ? answer : 0 });
+    registration.set({
+      ...this.#lastReport,
+      ...{ asks: question, answers: isPrimary ? answer : 0 },
+      ...{ readers: readers.state, drain: readers.request },
+    });
   }
 
   /**

@@ -65,7 +65,12 @@ function memberOf(
     syncState: syncStateOf(role, isEntitled, report?.streams === true),
     online: report !== undefined,
     unclean: false,
+    ...(role === 'standby' && isDraining(report) ? { draining: true } : {}),
   };
+}
+
+function isDraining(report: MemberReport | undefined): boolean {
+  return report?.readers === 'leaving' || report?.readers === 'gone';
 }
 
 function syncStateOf(role: Role, isEntitled: boolean, streams: boolean): SyncState {

@@ -283,11 +283,15 @@ export class Orders implements Director {
 
   #stop(mayStart: boolean, { parameters }: Order, signal: AbortSignal): Promise<void> {
     return this.#runExclusively(async () => {
-      const { server } = this.#parts ?? {};
+      const { server, readers } = this.#parts ?? {};
       this.#mayStart = mayStart;
       const limit = 1_000 * Number(parameters['stop_timeout'] ?? 10);
       try {
-        await runWithDeadline('stopping PostgreSQL', limit, signal, async (on) => server?.stop('fast', on));
+        await runWithDeadline('stopping PostgreSQL', limit, signal, async (on) => {
+          // Pacemaker fences a node whose stop is late, so the readers get only a part of the usual time.
+          await readers?.beforeStop(limit / 2, on);
+          await server?.stop('fast', on);
+        });
       } catch {
         await server?.stop('immediate', signal);
       }

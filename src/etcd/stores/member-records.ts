@@ -2,8 +2,9 @@ import { z } from 'zod';
 import { parseAddress } from '../../domain/address.js';
 import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coordination.js';
 import { MEMBER_NAME } from '../../domain/entitlement.js';
+import { readerStates } from '../../domain/readers.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
-import { count, flag, id, object, shorten, sparse, text } from './json-record.js';
+import { count, flag, id, object, openChoice, shorten, sparse, text } from './json-record.js';
 import { StoredRecord } from './stored-record.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
@@ -65,7 +66,16 @@ export const memberReport = new StoredRecord<MemberReport>(
         1_000,
         'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
       ).optional(),
+      readers: openChoice(
+        readerStates,
+        'With "leaving" and "gone", the proxies send read-only clients elsewhere, because the member is about to be stopped or promoted. With "leaving", pgcm still waits for them. "none" answers `drain` if there were no readers. Omitted by builds that do not send readers away.',
+      ).optional(),
+      drain: name(
+        'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
+      ).optional(),
     }),
+    'readers',
+    'drain',
     'build',
     'unfit',
     'problem',

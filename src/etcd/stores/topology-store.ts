@@ -1,10 +1,11 @@
+import { z } from 'zod';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { refusalToPublish } from '../../domain/publishing.js';
 import type { Revision } from '../../domain/route.js';
 import type { RouteChange, TopologyOutcome, TopologyStore } from '../../domain/stores.js';
-import type { PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedMember, PublishedTopology } from '../../domain/switchover.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue, Txn } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
@@ -24,6 +25,36 @@ import {
 import { fieldsOf, StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
 
+const storedMember = object({
+  name: text(256, 'The name of the member in the cluster manager.'),
+  address: text(64, 'The address that clients connect to. Empty if unknown.'),
+  role: openChoice(
+    ['primary', 'standby', 'draining', 'stopped'],
+    'The role of the member. "draining" is a standby that read-only clients should leave, because it is about to be stopped or promoted.',
+  ),
+  sync_state: openChoice(
+    ['sync', 'potential', 'async'],
+    'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
+  ),
+  lag_bytes: count(
+    'How much WAL the member has not flushed yet. Rounded, so that this record rarely changes. Omitted if unknown.',
+  ).optional(),
+  up: flag('Whether the cluster manager can reach the member.'),
+});
+
+/**
+ * `draining` is stored as a role. An earlier release takes an unknown role for no standby, so its proxies send their
+ * readers away too. It would also keep an unknown field forever, whereas it replaces the role.
+ */
+const member = z.codec(storedMember, z.custom<PublishedMember>(), {
+  decode: ({ role, ...rest }): PublishedMember =>
+    role === 'draining' ? { ...rest, role: 'standby', draining: true } : { ...rest, role },
+  encode: ({ draining, role, ...rest }) => ({
+    ...rest,
+    role: draining === true ? ('draining' as const) : role,
+  }),
+});
+
 export const topology = new StoredRecord(
   'topology',
   256_000,
@@ -31,23 +62,7 @@ export const topology = new StoredRecord(
     object({
       system_identifier: decimal('The system identifier of PostgreSQL, from its control file.'),
       timeline: count('The timeline of the primary.'),
-      members: list(
-        object({
-          name: text(256, 'The name of the member in the cluster manager.'),
-          address: text(64, 'The address that clients connect to. Empty if unknown.'),
-          role: openChoice(['primary', 'standby', 'stopped'], 'The role of the member.'),
-          sync_state: openChoice(
-            ['sync', 'potential', 'async'],
-            'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
-          ),
-          lag_bytes: count(
-            'How much WAL the member has not flushed yet. Rounded, so that this record rarely changes. Omitted if unknown.',
-          ).optional(),
-          up: flag('Whether the cluster manager can reach the member.'),
-        }),
-        100,
-        'All members of the cluster.',
-      ),
+      members: list(member, 100, 'All members of the cluster.'),
       primary: object({
         state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
         name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),

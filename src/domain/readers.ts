@@ -1,0 +1,27 @@
+import type { Milliseconds } from './time.js';
+
+/**
+ * What a standby reports about its read-only clients:
+ *
+ *     welcome  nobody plans to stop or promote this standby
+ *     none     a promotion is planned, and there were no readers to send away
+ *     leaving  the proxies are to send readers elsewhere, and running transactions have time to end
+ *     gone     like `leaving`, but pgcm no longer waits
+ */
+export const readerStates = ['welcome', 'none', 'leaving', 'gone'] as const;
+export type ReaderState = (typeof readerStates)[number] | 'unknown';
+
+/** The sessions of applications on a standby. */
+export interface Readers {
+  readonly sessions: number;
+  /** The age of the oldest open transaction, or undefined if none is open. */
+  readonly oldest: Milliseconds | undefined;
+}
+
+/** Every proxy has sent its readers elsewhere after this time. A session that is still there connects directly. */
+const PROXIES_REACT_WITHIN: Milliseconds = 4_000;
+
+/** Whether waiting can spare no more readers, `elapsed` after the proxies were told to avoid the standby. */
+export function haveLeft({ sessions, oldest }: Readers, elapsed: Milliseconds): boolean {
+  return sessions === 0 || elapsed - (oldest ?? 0) >= PROXIES_REACT_WITHIN;
+}

@@ -1,0 +1,121 @@
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { ReaderDrain, type ReaderDrainOptions } from '../../src/cluster/native/reader-drain.js';
+import { parseAddress } from '../../src/domain/address.js';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import { haveLeft, type Readers } from '../../src/domain/readers.js';
+import { nextHealth } from '../../src/domain/replica-health.js';
+import { routeView, type ReplicaFallback } from '../../src/domain/route-view.js';
+import { topology as stored } from '../../src/etcd/stores/topology-store.js';
+import { FakeLog } from '../fakes/log.js';
+import { topologyOf } from '../fakes/topologies.js';
+import { eventually, stays } from '../support/eventually.js';
+
+const FOREVER = 600_000;
+const stillWanted = (): Promise<void> => Promise.resolve();
+
+describe('readers leave a standby before it is stopped or promoted', () => {
+  let stop: AbortController;
+  let running: Promise<void>[];
+  let members: Map<string, ReaderDrain>;
+  let readers: Readers;
+  let isPrimaryUp: boolean;
+
+  function start(member: string, timeout = FOREVER): ReaderDrain {
+    const report = (name: string): Partial<MemberReport> => ({
+      ...(name === 'pg01' ? { state: 'primary', primaryOf: isPrimaryUp ? 3 : 0 } : { state: 'standby' }),
+      ...{ readers: members.get(name)?.state, drain: members.get(name)?.request },
+    });
+    const shared = { trusted: { primary: 'pg01', timeline: 3 }, report };
+    const drain = new ReaderDrain({
+      ...{ member, timeout, log: new FakeLog(), count: () => Promise.resolve(readers) },
+      shared: shared as unknown as ReaderDrainOptions['shared'],
+      onChange: () => members.forEach((one) => one.wake()),
+    });
+    members.set(member, drain);
+    running.push(drain.run(stop.signal));
+    return drain;
+  }
+
+  beforeEach(() => {
+    [stop, running, members, isPrimaryUp] = [new AbortController(), [], new Map(), true];
+    readers = { sessions: 2, oldest: FOREVER };
+  });
+  afterEach(async () => {
+    stop.abort();
+    await Promise.all(running);
+  });
+
+  it('a switchover waits for the readers, and they return when its command is gone', async () => {
+    const [primary, standby] = [start('pg01'), start('pg02')];
+    let [isDone, isAlive] = [false, true];
+    const check = (): Promise<void> => (isAlive ? Promise.resolve() : Promise.reject(new Error('lock lost')));
+    const draining = primary.drain('pg02', FOREVER, check, stop.signal).then(() => (isDone = true));
+    await eventually(() => standby.state === 'leaving');
+    await stays(() => !isDone, 250);
+    readers = { sessions: 0, oldest: undefined };
+    await draining;
+    assert.equal(standby.state, 'gone');
+    isAlive = false;
+    await eventually(() => standby.state === 'welcome');
+  });
+
+  it('a switchover marks no standby without readers, and asks none that runs an earlier release', async () => {
+    readers = { sessions: 0, oldest: undefined };
+    const [primary, standby] = [start('pg01'), start('pg02')];
+    await primary.drain('pg03', FOREVER, stillWanted, stop.signal);
+    assert.equal(primary.request, undefined);
+    await primary.drain('pg02', FOREVER, stillWanted, stop.signal);
+    assert.equal(standby.state, 'none');
+  });
+
+  it('a stop waits for drain-timeout at most, and readers return if it is called off', async () => {
+    const standby = start('pg02', 200);
+    assert.equal(standby.delaysStop(true), true);
+    await eventually(() => !standby.delaysStop(true));
+    assert.equal(standby.state, 'gone');
+    standby.delaysStop(false);
+    await eventually(() => standby.state === 'welcome');
+  });
+
+  it('a stop no longer waits once the primary is lost', async () => {
+    const standby = start('pg02');
+    const waiting = standby.beforeStop(FOREVER, stop.signal);
+    await eventually(() => standby.state === 'leaving');
+    isPrimaryUp = false;
+    standby.wake();
+    await waiting;
+    assert.equal(standby.delaysStop(true), false);
+  });
+
+  it('does not wait for clients that connect directly, once their early transactions have ended', () => {
+    assert.equal(haveLeft({ sessions: 1, oldest: undefined }, 1_000), false);
+    assert.equal(haveLeft({ sessions: 1, oldest: 5_000 }, 6_000), false);
+    assert.equal(haveLeft({ sessions: 1, oldest: 100 }, 6_000), true);
+  });
+
+  it('stores the mark as a role, which earlier releases obey and overwrite', () => {
+    const whole = topologyOf('pg01');
+    const members = whole.members.map((one) => (one.name === 'pg02' ? { ...one, draining: true } : one));
+    const text = stored.stored({ ...whole, members });
+    assert.deepEqual(text.match(/.{7}"draining"/g), ['"role":"draining"']);
+    assert.deepEqual(stored.parse(Buffer.from(text), 'topology').members, members);
+  });
+
+  it('the proxies use a draining standby only if readers have nowhere else to go', () => {
+    const replicas = (fallback: ReplicaFallback, ...draining: readonly string[]): readonly string[] => {
+      const whole = topologyOf('pg01');
+      const members = whole.members.map((one) =>
+        draining.includes(one.name) ? { ...one, draining: true } : one,
+      );
+      const topology = { ...whole, members };
+      const health = nextHealth(topology, new Map(), 1_000, 0);
+      const view = routeView(parseAddress(members[0]?.address ?? ''), topology, health, fallback);
+      assert.equal(view.standbys.length, 2);
+      return view.replicas.map(({ name }) => name);
+    };
+    assert.deepEqual(replicas('none', 'pg02'), ['pg03']);
+    assert.deepEqual(replicas('primary', 'pg02', 'pg03'), ['pg01']);
+    assert.deepEqual(replicas('none', 'pg02', 'pg03'), ['pg02', 'pg03']);
+  });
+});

@@ -89,8 +89,10 @@ describe('the probe of the primary', () => {
         await client.query('SELECT pg_reload_conf()');
         await eventually(async () => {
           const fresh = await primary.connect();
-          const { rows } = await fresh.query('SHOW transaction_read_only').finally(() => fresh.end());
-          return rows[0].transaction_read_only === expected;
+          const { rows } = await fresh
+            .query<Record<string, string>>('SHOW transaction_read_only')
+            .finally(() => fresh.end());
+          return rows[0]?.['transaction_read_only'] === expected;
         });
       };
       try {

@@ -38,7 +38,7 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   }
 
   beforeEach(() => {
-    [stop, running, members, isPrimaryUp] = [new AbortController(), [], new Map(), true];
+    [stop, running, members, isPrimaryUp] = [new AbortController(), [], new Map<string, ReaderDrain>(), true];
     readers = { sessions: 2, oldest: FOREVER };
   });
   afterEach(async () => {

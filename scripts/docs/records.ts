@@ -10,6 +10,7 @@ import { nodeState } from '../../src/etcd/stores/node-registration.js';
 import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
 import { topology } from '../../src/etcd/stores/topology-store.js';
+import { vipReport, virtualAddress } from '../../src/etcd/stores/vip-store.js';
 import { code, escapeBars, table } from './markdown.js';
 
 export interface RecordEntry {
@@ -81,6 +82,19 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/cluster/hosts/removed/KIND/NAME/IDENTITY',
     about: '`pgcm remove` writes this key. It stays for ever, so that the host cannot come back.',
     record: removal,
+  },
+  {
+    title: 'The virtual address',
+    where: '/pgcm/cluster/vip/address',
+    about:
+      '`pgcm vip` and `pgcm init --vip` write this key. Each host applies it with `pgcm renew`. If the key is missing, every host stays as it is.',
+    record: virtualAddress,
+  },
+  {
+    title: 'The report of a host on the virtual address',
+    where: '/pgcm/cluster/vip/hosts/NAME',
+    about: '`pgcm renew` writes this key on each database host. Only the reports of members count.',
+    record: vipReport,
   },
   {
     title: 'A request to move the primary',

@@ -23,6 +23,7 @@ const layers = {
   switchover: ['domain', 'util', 'checks'],
   node: ['domain', 'util', 'pgbouncer/pausing', 'postgres/server', 'postgres/sync'],
   proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
+  vip: ['domain', 'util', 'config', 'etcd', 'setup'],
   setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer'],
 };
 

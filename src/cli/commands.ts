@@ -55,6 +55,21 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  vip: {
+    summary: 'show, set or remove the virtual address of the cluster',
+    about: [
+      'A virtual address serves clients that have no PgBouncer of their own. One database host has it at a time. It moves only ' +
+        'if that host or its PgBouncer fails, and not in a switchover. Without an argument, the command shows which host has it.',
+      '`pgcm vip ADDRESS` adds or changes the address, and `pgcm vip --remove` removes it. Run these as root on one database ' +
+        'host. The other hosts follow within 5 minutes. Every database host needs the package keepalived.',
+    ],
+    statuses: [
+      usual[0],
+      ['1', 'the change was refused or has failed. Without a change: something is wrong with the address'],
+      usual[2],
+      interrupted,
+    ],
+  },
   leave: {
     summary: 'remove this host from the cluster',
     about: [
@@ -77,7 +92,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   renew: {
     summary: 'renew the certificate of this host if necessary',
     about: [
-      'systemd runs this command every 5 minutes. The command also updates the list of etcd endpoints in the pgcm configuration file.',
+      'systemd runs this command every 5 minutes. The command also updates the list of etcd endpoints in the pgcm configuration file, and applies a change of the virtual address.',
     ],
     statuses: usual,
   },
@@ -266,6 +281,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
 /** For each command that takes a positional argument: the option in which the argument is stored. */
 export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
   join: 'via',
+  vip: 'vip-address',
   adopt: 'node',
   remove: 'node',
   maintenance: 'maintenance-mode',

@@ -5,15 +5,19 @@ import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import type { Command } from './context.js';
 import { newToken, externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { vipSteps } from './vip.js';
 
-export const run: Command<'init'> = async ({ config, signal, stdout }) => {
+export const run: Command<'init'> = async ({ config, flags, signal, stdout }) => {
   requireRoot('init');
   const system = new System(signal);
   const host = await thisHost(config);
-  const steps = await initSteps(
+  const isFlag = flags?.has('vip') === true;
+  const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
+  const first = await initSteps(
     { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) },
     config.existing,
   );
+  const steps = [...first, ...last];
   stdout.write(
     `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`,
   );

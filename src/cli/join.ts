@@ -7,6 +7,7 @@ import { System } from '../setup/system.js';
 import { parseToken } from '../setup/tokens.js';
 import type { Command } from './context.js';
 import { externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { joinVip } from './vip.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   requireRoot('join');
@@ -42,6 +43,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
     return 0;
   }
   await runSteps(steps, stdout);
+  stdout.write(await joinVip(host, system, signal));
   stdout.write(`
 ${host.name} belongs to the cluster now.
 

@@ -26,6 +26,7 @@ export const allCommands: Commands = {
   init: () => import('./init.js'),
   join: () => import('./join.js'),
   token: () => import('./token.js'),
+  vip: () => import('./vip.js'),
   leave: () => import('./leave.js'),
   remove: () => import('./remove.js'),
   renew: () => import('./renew.js'),

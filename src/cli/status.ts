@@ -4,6 +4,7 @@ import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
 import { nodeApi } from '../grpc/client.js';
 import { clusterStatus, isWell } from '../checks/status.js';
+import { statusNotices } from '../vip/state.js';
 import { statusJson } from './text/json.js';
 import { statusText } from './text/status.js';
 import type { Command } from './context.js';
@@ -28,7 +29,8 @@ export const run: Command<'status'> = async ({ config, log, signal, stdout }) =>
   const endpoints = await apiEndpoints(config, etcd, log, signal);
   const apis = endpoints.map((endpoint) => nodeApi(endpoint, identity));
   try {
-    const status = await clusterStatus(
+    const aboutVip = statusNotices({ etcd, log, known: config.vip }, signal);
+    const found = await clusterStatus(
       {
         routes: routeStore(etcd, config, log),
         topology: topologyStore(etcd, config, log),
@@ -46,6 +48,7 @@ export const run: Command<'status'> = async ({ config, log, signal, stdout }) =>
       () => new Date(),
       signal,
     );
+    const status = { ...found, notes: [...found.notes, ...(await aboutVip)] };
     stdout.write(config.json ? `${statusJson(status)}\n` : statusText(status));
     return isWell(status) ? 0 : 1;
   } finally {

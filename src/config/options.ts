@@ -43,6 +43,7 @@ export const commandNames = [
   'history',
   'show-uri',
   'cluster-config',
+  'vip',
   'leave',
   'remove',
   'renew',
@@ -176,11 +177,23 @@ export const options = {
   vip: option({
     kind: optionalIPv4(),
     default: '',
-    commands: ['init', 'show-uri', 'renew'],
+    commands: ['init', 'show-uri', 'status', 'vip'],
     explain:
       'A virtual IP address for clients without a PgBouncer of their own. One database host at a time has this ' +
       'address. It must be unused, and in the subnet of the database hosts. Needs the package keepalived. pgcm ' +
-      'keeps this option up to date in the configuration file of each host.',
+      'keeps this option up to date in the configuration file of each host. To change it, run: pgcm vip ADDRESS.',
+  }),
+  'vip-address': option({
+    kind: optionalIPv4(),
+    default: '',
+    commands: ['vip'],
+    explain: 'The new virtual address. Pass it as a positional argument: pgcm vip ADDRESS.',
+  }),
+  remove: option({
+    kind: boolean(),
+    default: false,
+    commands: ['vip'],
+    explain: 'Removes the virtual address from the cluster. Its clients lose their connections.',
   }),
 
   // etcd
@@ -481,7 +494,7 @@ export const options = {
   'member-name': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew'],
+    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'vip'],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +
       "with pgcm's own agent. In such a cluster, the name must match the node name in Pacemaker. Defaults " +
@@ -490,7 +503,7 @@ export const options = {
   'member-address': option({
     kind: text({ empty: 'allowed' }, 'ADDRESS'),
     default: '',
-    commands: [...native, 'init', 'join', 'token', 'renew'],
+    commands: [...native, 'init', 'join', 'token', 'renew', 'vip'],
     explain:
       'Only with cluster-manager = "native": the IP address at which clients and other members reach this ' +
       'host. Needed if this host has several IPv4 addresses.',

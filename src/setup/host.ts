@@ -3,6 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import type { System } from './system.js';
+import { localVip } from './virtual-address.js';
 
 /** This host, as the other hosts see it. */
 export interface Host {
@@ -34,11 +35,11 @@ export async function ownAddress(towards: string = DEFAULT_ROUTE_TARGET): Promis
   );
 }
 
-/** The non-loopback IPv4 addresses of this host. */
-export function ownAddresses(): readonly string[] {
+/** The non-loopback IPv4 addresses of this host, without the virtual address of the cluster. */
+export function ownAddresses(vip = localVip()): readonly string[] {
   return Object.values(networkInterfaces())
     .flatMap((all) => all ?? [])
-    .filter(({ internal, family }) => !internal && family === 'IPv4')
+    .filter(({ internal, family, address }) => !internal && family === 'IPv4' && address !== vip)
     .map(({ address }) => address);
 }
 

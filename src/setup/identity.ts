@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { hostname } from 'node:os';
 import {
   DATABASE_HOST,
@@ -11,6 +12,7 @@ import {
 import { ownAddresses, type Host } from './host.js';
 import { places } from './places.js';
 import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from './system.js';
+import { localVip } from './virtual-address.js';
 
 /**
  * Returns the private key of this host, and creates it on first use. The key never leaves this host, and stays the same
@@ -29,13 +31,22 @@ export async function ownKey(system: System): Promise<string> {
  * because etcd accepts a peer only if the peer's certificate lists the source address of the connection.
  */
 function databaseSubject({ name, address }: Host): Subject {
-  const names = [address, ...ownAddresses(), '127.0.0.1', 'localhost', name, hostname()];
+  const names = [
+    address,
+    ...ownAddresses(),
+    '127.0.0.1',
+    'localhost',
+    name,
+    hostname(),
+    localVip() ?? address,
+  ];
   return { commonName: DATABASE_HOST, addresses: [...new Set(names)] };
 }
 
 /**
  * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
- * key of the certificate authority. An existing certificate is kept until it is due for renewal.
+ * key of the certificate authority. An existing certificate is kept until it is due for renewal, or lacks
+ * the virtual address.
  * @returns whether a new certificate was issued
  */
 export async function signOwnCertificate(
@@ -45,7 +56,10 @@ export async function signOwnCertificate(
   signal: AbortSignal,
 ): Promise<boolean> {
   const known = await system.read(places.postgresCert);
-  if (known !== undefined && !isRenewalDue(known, Date.now())) return false;
+  const vip = localVip();
+  const hasVip = (cert: string): boolean =>
+    vip === undefined || new X509Certificate(cert).checkIP(vip) === vip;
+  if (known !== undefined && !isRenewalDue(known, Date.now()) && hasVip(known)) return false;
   const key = await ownKey(system);
   const cert = await sign(authority, publicKeyOf(key), databaseSubject(host), signal);
   await system.write(places.ca, authority.cert, worldReadable);

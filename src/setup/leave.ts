@@ -11,6 +11,7 @@ import { places } from './places.js';
 import { hostStore, readRoster, type EtcdAccess } from './roster.js';
 import { until, type Step } from './steps.js';
 import type { System } from './system.js';
+import { giveUpVip } from './virtual-address.js';
 
 export interface LeaveOptions extends EtcdAccess {
   readonly name: string;
@@ -76,6 +77,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
   const proxy: Step = {
     what: 'stop PgBouncer and pgcm proxy',
     run: async () => {
+      await giveUpVip(system);
       await off('pgcm-proxy', 'pgbouncer', 'pgcm-renew.timer');
     },
   };

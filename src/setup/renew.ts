@@ -62,7 +62,7 @@ async function requireSecrets(system: System): Promise<ClusterSecrets> {
   );
 }
 
-async function renewCertificate(given: Renewal): Promise<void> {
+export async function renewCertificate(given: Renewal): Promise<void> {
   const { system, say, signal } = given;
   const authority = await readAuthority(system);
   const isNew =

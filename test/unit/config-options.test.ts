@@ -64,6 +64,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   app: 'true',
   existing: '/srv/main',
   vip: '10.0.0.100',
+  'vip-address': '10.0.0.101',
+  remove: 'true',
   hosts: '2',
   'etcd-namespace': '/site "a"\\',
   'etcd-endpoints': 'https://a:2379,https://b:2379',

@@ -18,7 +18,17 @@ describe('the roles in etcd', () => {
 
   it('exist for every command that uses etcd', () => {
     // These commands need no role. Some do not use etcd. The rest run on a database host, with full access to etcd.
-    const others = ['cluster-config', 'init', 'join', 'token', 'leave', 'remove', 'renew', 'join-service'];
+    const others = [
+      'cluster-config',
+      'init',
+      'join',
+      'token',
+      'leave',
+      'remove',
+      'renew',
+      'join-service',
+      'vip',
+    ];
     const users = commandNames.filter((name) => !others.includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());
   });

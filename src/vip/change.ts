@@ -1,0 +1,82 @@
+import { PgcmError } from '../domain/errors.js';
+import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
+import { EtcdVipStore } from '../etcd/stores/vip-store.js';
+import { reading } from '../setup/etcd.js';
+import type { Host } from '../setup/host.js';
+import { until } from '../setup/steps.js';
+import type { System } from '../setup/system.js';
+import { VIP_UNIT } from '../setup/virtual-address.js';
+import { requireKeepalived } from './follow.js';
+import { assignments, ownerOf, placeFor, refusal } from './network.js';
+import { observeVip, type VipSources } from './state.js';
+
+export interface Candidate {
+  readonly vip: string;
+  /** The virtual address that the cluster has already, if any. */
+  readonly current: string | undefined;
+  readonly host: Host;
+  readonly members: readonly Host[];
+}
+
+/** Changes nothing. @throws PgcmError `refused` if the cluster cannot get this virtual address */
+export async function requireUsable(
+  { vip, current, host, members }: Candidate,
+  system: Pick<System, 'run' | 'succeeds'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const inUse = (by: string): Error => refusal(vip, `it is in use by ${by}. Choose an unused address`);
+  // A member that is switched off does not answer ARP.
+  const member = [host, ...members].find(({ address }) => address === vip);
+  if (member !== undefined) throw inUse(`the database host ${member.name}`);
+  const all = await assignments(system);
+  const own = all.find(({ address }) => address === vip);
+  if (own !== undefined && vip !== current) throw inUse(`${host.name}, on the interface ${own.device}`);
+  const place = placeFor(vip, host, all);
+  const owner = vip === current ? undefined : await ownerOf(vip, place, system, signal);
+  if (owner !== undefined) throw inUse(`the host with the MAC address ${owner}`);
+  await requireKeepalived(system, host);
+}
+
+/**
+ * Stores a virtual address for the cluster, or removes it if `vip` is empty. Returns when this host has followed, and a
+ * PgBouncer answers on the address. The other hosts follow with their next `pgcm renew`.
+ */
+export async function changeVip(
+  vip: string,
+  given: VipSources & { readonly host: Host; readonly system: System },
+  signal: AbortSignal,
+): Promise<void> {
+  const { etcd, log, known, host, system } = given;
+  const store = new EtcdVipStore(etcd);
+  const { address: current = known } = await store.read(signal);
+  if (vip !== '') {
+    const { members } = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
+    await requireUsable({ vip, current, host, members }, system, signal);
+  }
+  await store.setAddress(vip, signal);
+  await followNow(system);
+  const own = (await store.read(signal)).reports.find(({ name }) => name === host.name);
+  if (own?.address !== vip || own.problem !== '') {
+    const why = own?.address === vip ? own.problem : 'see journalctl --unit pgcm-renew';
+    const what = `the change is stored, but ${host.name} has not applied it, and tries again every 5 minutes`;
+    throw new PgcmError('unavailable', `${what}: ${why}`);
+  }
+  if (vip === '') return;
+  const answers = async (): Promise<boolean> => (await observeVip(given, signal)).answer !== undefined;
+  const advice = `To see why, run on ${host.name}: journalctl --unit ${VIP_UNIT}`;
+  await until(`waiting for PgBouncer on the virtual address ${vip}`, 30_000, answers, advice, signal);
+}
+
+/**
+ * Makes this host follow etcd now. This goes through pgcm-renew.service, because systemd never runs it twice at once.
+ * The outcome is in the report of this host.
+ */
+export async function followNow(system: Pick<System, 'run' | 'succeeds'>): Promise<void> {
+  const unit = 'pgcm-renew.service';
+  const state = await system.run('systemctl', ['show', '--property=ActiveState', '--value', unit]);
+  // A run that is under way may have read the old address, and `start` would only wait for that run.
+  if (state === 'activating') await system.succeeds('systemctl', ['start', unit]);
+  // This resets systemd's limit of five starts in 10 s.
+  await system.succeeds('systemctl', ['reset-failed', unit]);
+  await system.succeeds('systemctl', ['start', unit]);
+}

@@ -21,7 +21,7 @@ import type {
 import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { CheckOptions } from '../checks/findings/all.js';
-import { topologyOf, type Facts, type Sources } from '../checks/observe.js';
+import { primaryNode, valueOf, type Facts, type Sources } from '../checks/observe.js';
 import type { Watched } from './watched.js';
 
 export interface SwitchoverOptions extends CheckOptions {
@@ -153,9 +153,13 @@ export function attemptOf({ pausing }: SwitchoverContext): number {
   return (pausing?.earlier.length ?? 0) + 1;
 }
 
-/** Whether the cluster shuts the old primary down before the promotion, and supports the steps that belong to this. */
+/**
+ * Whether the cluster shuts the old primary down before the promotion, and supports the steps that belong to this. Only
+ * the primary can tell: during an upgrade, it may run an older build than the other members.
+ */
 export function handsOver({ facts }: Pick<SwitchoverContext, 'facts'>): boolean {
-  return (facts && topologyOf(facts))?.handsOver === true;
+  const primary = facts && primaryNode(facts);
+  return (primary && valueOf(primary.inspection))?.manager?.topology.handsOver === true;
 }
 
 export function planOf({ plan }: SwitchoverContext): Plan {

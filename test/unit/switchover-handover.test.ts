@@ -30,6 +30,12 @@ describe('a switchover in a cluster that hands over', () => {
     assert.ok(order(cluster).indexOf('prepare') < order(cluster).indexOf('pause'));
   });
 
+  it('uses the old order if the primary runs an older build than the other members', async () => {
+    cluster.inspections.delete('pg01');
+    const { status } = await run(cluster, { ...cluster.context(), apis: cluster.context().apis.toReversed() });
+    assert.deepEqual([status, order(cluster).includes('prepare')], [0, false]);
+  });
+
   it('pauses nobody if the target is still replaying, unless it is forced', async () => {
     cluster.targetState = 'replaying';
     const { status, message, pause } = await run(cluster);

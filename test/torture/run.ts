@@ -144,7 +144,16 @@ class TortureRun {
   #shouldContinue(): boolean {
     const minutes = (machineClock() - this.#start) / minuteMs;
     if (minutes < this.options.minutes) return true;
-    return minutes < maxExtension * this.options.minutes && this.#coverageViolations().length > 0;
+    if (minutes >= maxExtension * this.options.minutes) return false;
+    return this.#coverageViolations().length > 0 || !this.#hasMostKinds();
+  }
+
+  /** A short run cannot include every kind of fault and mistake, but it aims for more than half of each. */
+  #hasMostKinds(): boolean {
+    const { cluster, mistakes } = this.options;
+    const isMost = (seen: readonly string[], all: readonly string[]): boolean =>
+      all.length === 0 || new Set(seen).size > all.length / 2;
+    return isMost(this.#faults, kindsWith(cluster)) && isMost(this.#administrator.made, mistakes);
   }
 
   /** A run with too few faults, or too few kinds of faults, proves nothing. So report such a run as a violation. */

@@ -2,7 +2,6 @@ import { readFile } from 'node:fs/promises';
 import { options, type Config } from '../config/options.js';
 import { allowedBy } from '../config/network-kinds.js';
 import { pgbouncerSockets } from '../config/relations.js';
-import type { Bouncer } from '../domain/bouncer.js';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
@@ -121,7 +120,7 @@ export function bouncersOf(
     | 'pgbouncer-database'
     | 'pgbouncer-timeout'
   >,
-): readonly Bouncer[] {
+): readonly PgBouncer[] {
   // `pgbouncerSockets` returns undefined if the lists pgbouncer-socket-dir and pgbouncer-port have incompatible
   // lengths. That cannot happen here, because the config loader rejects such lists.
   const sockets = pgbouncerSockets(config) ?? [];

@@ -34,6 +34,7 @@ import {
   runDaemon,
   topologyStore,
 } from './parts.js';
+import { endpointsOf } from './proxy-endpoints.js';
 import { proxyHttp } from './proxy-http.js';
 import { version } from './version.js';
 
@@ -52,6 +53,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
   const probe = routeProbe(config, toPostgres);
+  const bouncers = bouncersOf(config);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
     // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
@@ -60,8 +62,10 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
     registration: proxyRegistration(etcd, { id, host }, log),
-    bouncers: bouncersOf(config),
+    bouncers,
+    connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,
+    endpoints: endpointsOf(config, bouncerConfig, bouncers),
     outputs: config.output.map((output) => new TemplatedOutput(output)),
     replicas: {
       maxLag: config['max-replica-lag'],

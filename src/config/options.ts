@@ -313,6 +313,24 @@ export const options = {
     commands: daemons,
     explain: 'listen_port of PgBouncer. If this host runs several PgBouncers, list the port of each.',
   }),
+  'pgbouncer-session-port': option({
+    kind: integer(0, 65_535, 'PORT'),
+    default: 0,
+    commands: ['proxy'],
+    explain:
+      'The port of a second PgBouncer, which gives each client a session of its own on the primary. pgcm ' +
+      'derives its configuration file session.ini from the template, and writes it beside ' +
+      'pgbouncer-config-file. With 0, this host has no such PgBouncer. pgcm init and pgcm join set 6433.',
+  }),
+  'pgbouncer-read-only-port': option({
+    kind: integer(0, 65_535, 'PORT'),
+    default: 0,
+    commands: ['proxy'],
+    explain:
+      'The port of a third PgBouncer, which spreads its clients over the healthy standbys. pgcm derives its ' +
+      'configuration file read-only.ini from the template, and writes it beside pgbouncer-config-file. With ' +
+      '0, this host has no such PgBouncer. pgcm init and pgcm join set 6434.',
+  }),
   'pgbouncer-config-file': option({
     kind: path('refused'),
     default: '/etc/pgbouncer/pgbouncer.ini',

@@ -84,6 +84,18 @@ export const relations: readonly Relation[] = [
     },
   },
   {
+    between: ['pgbouncer-port', 'pgbouncer-session-port', 'pgbouncer-read-only-port'],
+    check: (config) => {
+      const own = [config['pgbouncer-session-port'], config['pgbouncer-read-only-port']].filter(Boolean);
+      const twice = own.find(
+        (port, at) => own.indexOf(port) !== at || config['pgbouncer-port'].includes(port),
+      );
+      return twice === undefined
+        ? undefined
+        : `pgbouncer-port, pgbouncer-session-port and pgbouncer-read-only-port contain ${twice} twice: each PgBouncer needs its own port`;
+    },
+  },
+  {
     between: [...tls, 'etcd-endpoints'],
     check: (config) => {
       const plain = config['etcd-endpoints'].filter((endpoint) => !/^https:/i.test(endpoint));

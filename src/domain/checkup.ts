@@ -1,4 +1,5 @@
 import type { MemberReport } from './coordination.js';
+import type { SessionUse } from './session-use.js';
 import type { Milliseconds } from './time.js';
 
 /**
@@ -47,6 +48,7 @@ export interface ServerCheckup {
   readonly accessRules: readonly AccessRule[];
   /** Who is connected from other hosts. */
   readonly logins: readonly RemoteLogin[];
+  readonly sessionUses: readonly SessionUse[];
 }
 
 /** A row of pg_hba_file_rules. */

@@ -82,6 +82,8 @@ export const events = {
 
   clientConnecting: 'client.connecting',
   clientsHealthCheck: 'clients.health_check',
+  pooledTool: 'pgbouncer.pooled_tool',
+  sessionsClose: 'sessions.close',
   clientsPause: 'clients.pgbouncer.pause',
   clientsResume: 'clients.pgbouncer.resume',
   clientsMigrate: 'clients.pacemaker.migrate',

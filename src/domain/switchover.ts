@@ -1,3 +1,4 @@
+import type { EndpointState, ProxyBackends } from './endpoints.js';
 import type { BouncerInspection } from './inspection.js';
 import type { Revision } from './route.js';
 import type { Milliseconds } from './time.js';
@@ -37,12 +38,20 @@ export interface PauseRequest {
    * `duration`. Older versions make one attempt, and omit this field.
    */
   readonly attempt?: number | undefined;
+  /** Set in phase `pause` once the move is certain. The proxies then close the sessions of their session endpoints. */
+  readonly closeSessions?: boolean | undefined;
 }
 
 /** How a proxy has reacted to a pause request. */
 export type ProxyPause =
   | { readonly kind: 'running' }
-  | { readonly kind: 'paused'; readonly request: string; readonly attempt?: number | undefined }
+  | {
+      readonly kind: 'paused';
+      readonly request: string;
+      readonly attempt?: number | undefined;
+      /** The answer to `closeSessions`. */
+      readonly closesSessions?: boolean | undefined;
+    }
   /** The pause failed, so the clients of this proxy continue. `busy`: PAUSE timed out, so another attempt may work. */
   | {
       readonly kind: 'failed';
@@ -87,6 +96,12 @@ export interface ProxyState {
   /** Set once the clients that a switchover had paused have been served. */
   readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];
+  /** Older versions omit the next three fields. */
+  readonly endpoints?: readonly EndpointState[] | undefined;
+  /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
+  readonly backends?: ProxyBackends | undefined;
+  /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
+  readonly preparesStatements?: boolean | undefined;
   /** The current error, or an empty string if there is none. */
   readonly error: string;
 }

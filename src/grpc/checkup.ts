@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import type { Checkup, UnloggedTables } from '../domain/checkup.js';
+import { sessionFeatures } from '../domain/session-use.js';
 import { object } from '../util/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
 
@@ -56,6 +57,15 @@ const server = object({
     }),
   ),
   logins: many(object({ user: text, database: text, address: text })),
+  session_uses: many(
+    object({
+      pid: integer,
+      user: text,
+      database: text,
+      application: text,
+      feature: oneOf(sessionFeatures, 'other'),
+    }),
+  ),
 });
 
 export const checkupMessage: z.ZodType<Checkup> = object({

@@ -252,3 +252,16 @@ export class ConsoleClient {
     }, IDLE_TIMEOUT).unref();
   }
 }
+
+/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND has completed or is still waiting for transactions. */
+export const ALREADY_PAUSED = 'already suspended/paused';
+
+/** Quotes a database name, because the names in pgbouncer.ini can contain special characters. */
+export function quoted(database: string): string {
+  return `"${database.replaceAll('"', '""')}"`;
+}
+
+/** Whether PgBouncer answered with this text. The SQLSTATE is of no use, because it is the same for all errors. */
+export function errorContains(error: unknown, text: string): boolean {
+  return describeError(error).includes(text);
+}

@@ -2,10 +2,17 @@ import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope, PoolMode } from
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import { abortError, runWithDeadline, sleep, withEither } from '../util/deadline.js';
 import { inLanes } from '../util/lanes.js';
-import { ConsoleClient, socketPath, type ConsoleOptions, type Row } from './console-connection.js';
+import { PgBouncerConnections } from './connections.js';
+import {
+  ALREADY_PAUSED,
+  ConsoleClient,
+  errorContains,
+  quoted,
+  socketPath,
+  type ConsoleOptions,
+  type Row,
+} from './console-connection.js';
 
-/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND has completed or is still waiting for transactions. */
-const ALREADY_PAUSED = 'already suspended/paused';
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
 /** The answer to RESUME of a single database that is not paused. */
@@ -35,6 +42,7 @@ const PAUSES_AT_ONCE = 8;
  */
 export class PgBouncer implements Bouncer {
   readonly name: string;
+  readonly connections: PgBouncerConnections;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
@@ -46,6 +54,7 @@ export class PgBouncer implements Bouncer {
     this.#options = options;
     this.#console = new ConsoleClient(options);
     this.name = socketPath(options);
+    this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {
@@ -277,14 +286,4 @@ export class PgBouncer implements Bouncer {
 
 function pauseCommands(scope: PauseScope): readonly string[] {
   return scope === 'all' ? ['PAUSE'] : scope.map((name) => `PAUSE ${quoted(name)}`);
-}
-
-/** Quotes a database name, because the names in pgbouncer.ini can contain special characters. */
-function quoted(database: string): string {
-  return `"${database.replaceAll('"', '""')}"`;
-}
-
-/** Whether PgBouncer answered with this text. The SQLSTATE is of no use, because it is the same for all errors. */
-function errorContains(error: unknown, text: string): boolean {
-  return describeError(error).includes(text);
 }

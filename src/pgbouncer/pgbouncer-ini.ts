@@ -48,6 +48,10 @@ export class PgBouncerIni implements BouncerConfig {
     return this.#leads === undefined ? guessScope(this.#file.template) : scopeOf([this.#leads]);
   }
 
+  render(view: RouteView): string {
+    return this.#file.template.render(view);
+  }
+
   isCurrent(view: RouteView): boolean {
     return this.#text !== undefined && this.#text === this.#file.template.render(view);
   }

@@ -17,6 +17,8 @@ export interface WrittenRoute {
   readonly leads: PrimaryDatabases;
   /** The version of the config file. It increases each time this process changes the file. */
   readonly version: number;
+  /** Set if the file may rightly have no database that points to `address`. */
+  readonly mayLeadNowhere?: boolean;
 }
 
 /**
@@ -43,8 +45,10 @@ export class BouncerReloader {
    * they match
    * @throws the same PgcmErrors as Bouncer
    */
-  async check({ leads, address }: WrittenRoute, signal: AbortSignal): Promise<string | undefined> {
-    return findMismatch(await this.bouncer.databases(signal), leads, address);
+  async check({ leads, address, mayLeadNowhere }: WrittenRoute, signal: AbortSignal): Promise<string | undefined> {
+    const databases = await this.bouncer.databases(signal);
+    if (mayLeadNowhere === true && leads.databases.size === 0 && leads.otherwise === undefined) return undefined;
+    return findMismatch(databases, leads, address);
   }
 
   /**

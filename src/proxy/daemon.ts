@@ -1,6 +1,7 @@
 import type { Address } from '../domain/address.js';
 import type { Bouncer } from '../domain/bouncer.js';
 import type { BouncerConfig } from '../domain/bouncer-config.js';
+import type { ServerConnections } from '../domain/endpoints.js';
 import type { Log } from '../domain/log.js';
 import type { Output } from '../domain/output.js';
 import type { PrimaryProbe, RouteProbe } from '../domain/route-probe.js';
@@ -13,9 +14,11 @@ import type { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
 import { ClientList, type ClientListOptions } from './client-list.js';
 import { ProxyControl } from './control.js';
+import { endpoints, type EndpointParts } from './endpoints/endpoints.js';
 import { HoldWatch } from './hold-watch.js';
 import { OutputUpdater, type OutputState } from './outputs/output-updater.js';
 import { PauseRequestHandler } from './pause-request-handler.js';
+import { PooledWatch } from './pooled-watch.js';
 import { Registrar } from './registrar.js';
 import { RouteApplier } from './route-applier.js';
 import { RouteViews, type ReplicaRules } from './route-views.js';
@@ -29,8 +32,11 @@ export interface ProxyParts {
   readonly requests: PauseRequests;
   readonly registration: Registration<ProxyState>;
   readonly bouncers: readonly Bouncer[];
+  /** The connections of `bouncers` to PostgreSQL. */
+  readonly connections?: readonly ServerConnections[];
   /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
   readonly config: BouncerConfig;
+  readonly endpoints?: EndpointParts | undefined;
   readonly replicas: ReplicaRules;
   /** Config files of other programs, such as HAProxy. */
   readonly outputs: readonly Output[];
@@ -95,18 +101,23 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     ProxyControl         pauses the clients when `pgcm supervise` on this host asks for it
  *     ClientList           copies the clients' login roles from PostgreSQL to PgBouncer's auth_file
  *     PauseManager         the only part that sends PAUSE and RESUME. Every pause above goes through it
+ *     SessionEndpoint      lets the PgBouncer for sessions follow the route, the pauses and the holds
+ *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
+ *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const { bouncers, config, log, timeout, routes, retryInterval } = parts;
   const follows = (): BouncerConfig['follows'] => config.follows;
+  const ready = (signal: AbortSignal): Promise<unknown> =>
+    Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
   const pauses: PauseManager = new PauseManager({
     bouncers,
     timeout,
     log,
     scope: follows,
     mayLift: async (signal) => {
-      await Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
+      await ready(signal);
       return true;
     },
   });
@@ -127,12 +138,21 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const { verified } = proxy;
   const primary = (): Address | undefined => verified.value?.route.address;
+  const others = endpoints(parts.endpoints ?? {}, {
+    routes: proxy.states,
+    topology: topologies.latest,
+    views,
+    pausing: pauses.pausing,
+    ready,
+    log,
+  });
   const clients = parts.clients && new ClientList({ ...parts.clients, bouncers, primary, afterReload, log });
-  const requests = new PauseRequestHandler({
+  const requests: PauseRequestHandler = new PauseRequestHandler({
     requests: parts.requests,
     pauses,
     verified,
     probe: parts.probe,
+    sessions: others.session,
     log,
   });
   const hold = new HoldWatch({
@@ -154,6 +174,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     isPaused: () => pauses.paused,
     onTrouble: () => hold.probeNow(),
   });
+  const pooled =
+    parts.connections &&
+    new PooledWatch({ connections: parts.connections, isPaused: () => pauses.paused, log });
   const { identity, registration } = parts;
   const registrar = new Registrar({
     registration,
@@ -164,6 +187,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     hold: hold.state,
     bouncers,
     follows,
+    endpoints: others.states,
+    backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     timeout,
   });
   const control = new ProxyControl({
@@ -186,6 +211,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       requests,
       ...holding,
       registrar,
+      ...others.services,
+      ...(pooled ? [pooled] : []),
       ...outputs,
       ...(clients ? [clients] : []),
     ],

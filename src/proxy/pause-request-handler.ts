@@ -14,6 +14,7 @@ import { formatDuration } from '../util/durations.js';
 import { anyChanged, Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';
 import { runServices, type Service } from '../util/service-group.js';
+import type { SessionEndpoint } from './endpoints/session-endpoint.js';
 import type { VerifiedRoute } from './route-applier.js';
 
 export interface PauseRequestHandlerOptions {
@@ -25,6 +26,7 @@ export interface PauseRequestHandlerOptions {
    * as soon as this check succeeds. If `probe` is undefined, the clients wait until the pause expires.
    */
   readonly probe: RouteProbe | undefined;
+  readonly sessions?: Pick<SessionEndpoint, 'sessions' | 'untilHeld' | 'close'> | undefined;
   readonly log: Log;
   /** The time between two checks by `probe`; by default 250 ms. */
   readonly probeInterval?: Milliseconds;
@@ -149,6 +151,7 @@ export class PauseRequestHandler implements Service {
     // if the new pause has failed, keep the old ones: ending them could resume the clients too early.
     if (phase === 'pause' && !this.#isHeld(id)) return;
     for (const other of this.#heldIds()) if (other !== id) await this.#letGo(other, signal);
+    if (phase === 'pause' && request.closeSessions === true) await this.#closeSessions(signal);
     if (phase === 'pause' && request.next !== undefined) await this.#letGoAfter(request.next, id, signal);
   }
 
@@ -176,6 +179,7 @@ export class PauseRequestHandler implements Service {
       if (monotonic() >= seen.endsAt)
         throw new PgcmError('refused', 'the pause had expired before this proxy could begin it');
       await pauses.hold(reasonOf(id), { timeout, endsAt: seen.endsAt }, undefined, signal);
+      await this.#options.sessions?.untilHeld(signal);
       this.pause.set({ kind: 'paused', ...answer });
       seen.isDecided = true;
     } catch (thrown) {
@@ -200,6 +204,14 @@ export class PauseRequestHandler implements Service {
         );
       this.#setReady();
     }
+  }
+
+  async #closeSessions(signal: AbortSignal): Promise<void> {
+    const { sessions } = this.#options;
+    if (sessions === undefined || sessions.sessions.value.length === 0) return;
+    await sessions.close(signal);
+    const { value } = this.pause;
+    if (value.kind === 'paused') this.pause.set({ ...value, closesSessions: true });
   }
 
   /**
@@ -340,6 +352,7 @@ function isSame(one: PauseRequest | undefined, other: PauseRequest | undefined):
     one?.id === other?.id &&
     one?.phase === other?.phase &&
     one?.release === other?.release &&
-    one?.attempt === other?.attempt
+    one?.attempt === other?.attempt &&
+    one?.closeSessions === other?.closeSessions
   );
 }

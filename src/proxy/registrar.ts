@@ -1,16 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/bouncer.js';
+import type { EndpointState, ProxyBackends } from '../domain/endpoints.js';
 import type { HoldState } from '../domain/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../pgbouncer/pausing/pause-manager.js';
+import { monotonic } from '../util/clock.js';
 import { sleep, untilAborted } from '../util/deadline.js';
 import { untilIdle } from '../util/idle.js';
 import { anyChanged, Latest } from '../util/latest.js';
 import { runServices, type Service } from '../util/service-group.js';
 import type { RouteState, VerifiedRoute } from './route-applier.js';
+import { WriteBudget } from './write-budget.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;
@@ -28,6 +31,8 @@ export interface RegistrarOptions {
   readonly hold: Latest<HoldState>;
   readonly bouncers: readonly Bouncer[];
   readonly follows: () => PauseScope;
+  readonly endpoints?: readonly Latest<EndpointState>[];
+  readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
@@ -48,6 +53,8 @@ export class Registrar implements Service {
   readonly #options: RegistrarOptions;
   readonly #inspections = new Latest<readonly InspectedBouncer[]>([]);
   #published: ProxyState | undefined;
+  /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
+  readonly #backendWrites = new WriteBudget(10, LOOK_INTERVAL);
 
   constructor(options: RegistrarOptions) {
     this.#options = options;
@@ -91,10 +98,18 @@ export class Registrar implements Service {
   }
 
   async #publishForever(signal: AbortSignal): Promise<void> {
-    const { routes, requests, pauses, hold, batchDelay = BATCH_DELAY } = this.#options;
+    const {
+      routes,
+      requests,
+      pauses,
+      hold,
+      endpoints = [],
+      backends,
+      batchDelay = BATCH_DELAY,
+    } = this.#options;
     while (!signal.aborted) {
       let state = this.#state();
-      if (this.#published === undefined || !isSame(state, this.#published)) {
+      if (this.#published === undefined || !isSame(state, this.#published) || this.#hasNewBackends(state)) {
         if (this.#isPaused()) await requests.pause.changed(batchDelay, signal);
         else if (!this.#isUrgent(state)) await untilIdle(LONGEST_DELAY);
         state = this.#state();
@@ -110,10 +125,17 @@ export class Registrar implements Service {
           pauses.status,
           hold,
           this.#inspections,
+          ...endpoints,
+          ...[backends?.pooled, backends?.sessions].filter((latest) => latest !== undefined),
         ],
         signal,
       );
     }
+  }
+
+  #hasNewBackends({ backends, pause }: ProxyState): boolean {
+    if (pause.kind === 'paused' || isDeepStrictEqual(backends, this.#published?.backends)) return false;
+    return this.#backendWrites.take(monotonic());
   }
 
   /**
@@ -133,12 +155,13 @@ export class Registrar implements Service {
   }
 
   #state(): ProxyState {
-    const { identity, routes, requests, pauses, hold } = this.#options;
+    const { identity, routes, requests, pauses, hold, endpoints = [], backends } = this.#options;
     const { value: verified } = routes.verified;
     const { value: status } = pauses.status;
     const isPaused = status.reasons.length > 0;
     const inspections = this.#inspections.value;
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
+    const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
     return {
       ...identity,
       route: verified && {
@@ -154,6 +177,9 @@ export class Registrar implements Service {
       repeatsPauses: true,
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
+      ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
+      ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
+      ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       error: troubleOf(routes.states.value),
     };
   }
@@ -167,15 +193,23 @@ function toProxyHold(state: HoldState): ProxyHold {
   return state.kind === 'none' ? { kind: 'none' } : { kind: state.kind, why: state.why };
 }
 
+function sorted(pids: Latest<readonly number[]> | undefined): readonly number[] {
+  return pids?.value.toSorted((one, other) => one - other) ?? [];
+}
+
 function troubleOf(state: RouteState): string {
   return state.kind === 'failing' ? state.problems.join('; ') : '';
 }
 
 /**
  * Compares two states. The number of waiting clients changes all the time, so only a change from zero or to zero counts
- * as a difference.
+ * as a difference. The backends are compared separately.
  */
 function isSame(one: ProxyState, other: ProxyState): boolean {
-  const compared = (state: ProxyState): unknown => ({ ...state, clientsWaiting: state.clientsWaiting > 0 });
+  const compared = (state: ProxyState): unknown => ({
+    ...state,
+    clientsWaiting: state.clientsWaiting > 0,
+    backends: undefined,
+  });
   return isDeepStrictEqual(compared(one), compared(other));
 }

@@ -25,6 +25,7 @@ export class FakeBouncer implements Bouncer {
   readonly fileSettings = new Map([
     ['server_login_retry', '15'],
     ['pool_mode', 'transaction'],
+    ['max_prepared_statements', '200'],
     ['query_wait_timeout', '120'],
   ]);
   #settings = new Map(this.fileSettings);

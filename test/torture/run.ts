@@ -10,7 +10,7 @@ import { createArchive } from './archive.js';
 import { violations } from './checks.js';
 import { FaultSchedule, type Storm } from './schedule.js';
 import { collectEvidence, lastErrors } from './evidence.js';
-import { kindsWith, type FaultKind } from './kinds.js';
+import { faultKinds, kindsWith, type FaultKind } from './kinds.js';
 import { longestStall, primaryPeriods } from './ledger.js';
 import { MistakeSchedule, needsArchive, type PlannedMistake } from './mistake-schedule.js';
 import type { TortureOptions } from './options.js';
@@ -150,10 +150,10 @@ class TortureRun {
 
   /** A short run cannot include every kind of fault and mistake, but it aims for more than half of each. */
   #hasMostKinds(): boolean {
-    const { cluster, mistakes } = this.options;
+    const { mistakes } = this.options;
     const isMost = (seen: readonly string[], all: readonly string[]): boolean =>
       all.length === 0 || new Set(seen).size > all.length / 2;
-    return isMost(this.#faults, kindsWith(cluster)) && isMost(this.#administrator.made, mistakes);
+    return isMost(this.#faults, faultKinds) && isMost(this.#administrator.made, mistakes);
   }
 
   /** A run with too few faults, or too few kinds of faults, proves nothing. So report such a run as a violation. */

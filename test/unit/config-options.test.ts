@@ -87,6 +87,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'pgbouncer-database': 'console',
   'pgbouncer-socket-dir': '/run/a,/run/b',
   'pgbouncer-port': '6432,6433',
+  'pgbouncer-session-port': '7433',
+  'pgbouncer-read-only-port': '7434',
   'pgbouncer-config-file': '/tmp/ini',
   'pgbouncer-config-template-file': '/tmp/template',
   'pgbouncer-timeout': '7s',

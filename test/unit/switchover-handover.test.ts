@@ -32,7 +32,10 @@ describe('a switchover in a cluster that hands over', () => {
 
   it('uses the old order if the primary runs an older build than the other members', async () => {
     cluster.inspections.delete('pg01');
-    const { status } = await run(cluster, { ...cluster.context(), apis: cluster.context().apis.toReversed() });
+    const { status } = await run(cluster, {
+      ...cluster.context(),
+      apis: cluster.context().apis.toReversed(),
+    });
     assert.deepEqual([status, order(cluster).includes('prepare')], [0, false]);
   });
 

@@ -5,6 +5,13 @@ import { topologyOf, type Facts } from '../observe.js';
 import { accessConcerns } from './access.js';
 import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './checkups.js';
 import { differenceFindings } from './differences.js';
+import {
+  brokenEndpointFindings,
+  closedSessionFindings,
+  needsSessionFindings,
+  oldBouncerFindings,
+} from './endpoints.js';
+import { forbids, notice } from './finding.js';
 import { lostBackupFindings, lostSlotFindings } from './losses.js';
 import {
   alarmFindings,
@@ -55,6 +62,8 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...pauseFindings(facts, options.pauseExpiry),
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
+    ...closedSessionFindings(facts),
+    ...brokenEndpointFindings(facts, notice),
     ...lostBackupFindings(facts),
     ...checkupFindings(facts, options),
   ];
@@ -136,6 +145,9 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...leftovers(facts, isLeftover),
     // A proxy that is gone does not stop a switchover, but its clients would miss the next failover.
     ...proxies.map((finding) => weighed({ ...finding, subject: `proxy ${finding.subject}` }, 'forbids')),
+    ...brokenEndpointFindings(facts, forbids),
+    ...oldBouncerFindings(facts),
+    ...needsSessionFindings(facts),
   ];
 }
 

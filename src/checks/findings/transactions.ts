@@ -4,6 +4,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
 import { formatSize } from '../../util/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
+import { sessionPids } from './endpoints.js';
 import { notice, overridable } from './finding.js';
 
 export interface BlockerOptions {
@@ -30,7 +31,12 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
   if (primary === undefined || postgres === undefined) return [];
   return [
     ...withoutRole(postgres, primary.name),
-    ...blockersAmong(postgres.transactions, options, primary.name),
+    ...blockersAmong(
+      postgres.transactions,
+      options,
+      primary.name,
+      sessionPids(valueOf(facts.proxies)?.proxies ?? []),
+    ),
   ];
 }
 
@@ -67,11 +73,15 @@ function withoutRole(
 
 const MEGABYTE = 1_024 ** 2;
 
-/** A transaction that is older than the time that pgcm would wait for it is not expected to end, and needs --force. */
+/**
+ * A transaction that is older than the time that pgcm would wait for it is not expected to end, and needs --force.
+ * @param sessions the backends of the session endpoints. Their transactions never prevent a switchover.
+ */
 export function blockersAmong(
   transactions: readonly OpenTransaction[],
   { quietTimeout, pauseTimeout, terminateBlockers }: BlockerOptions,
   node: string,
+  sessions: ReadonlySet<number>,
 ): readonly Finding[] {
   return transactions.flatMap((transaction) => {
     const { age, state, pid } = transaction;
@@ -81,6 +91,10 @@ export function blockersAmong(
     }
     const idle = state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, pauseTimeout);
     if (!idle && age < pauseTimeout) return [];
+    if (sessions.has(pid)) {
+      const text = `${what}: the switchover will wait at most ${formatDuration(quietTimeout)} for this session, and then abort its transaction`;
+      return [notice('blocker', node, text, 'to wait longer, raise --quiet-timeout')];
+    }
     if (age < Math.max(quietTimeout, pauseTimeout)) {
       return [notice('blocker', node, `${what}: the switchover will wait for this transaction`, '')];
     }

@@ -9,7 +9,7 @@ import type { Etcd } from '../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../client/guarded-key.js';
 import type { Compare } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { choice, count, duration, id, object, revision, sparse } from './json-record.js';
+import { choice, count, duration, flag, id, object, revision, sparse } from './json-record.js';
 import { refuseNewer, StoredRecord } from './stored-record.js';
 import { keys } from './keys.js';
 import { lockLostError } from './lock-key.js';
@@ -42,8 +42,12 @@ export const pauseRequest = new StoredRecord(
         'Counts the attempts of this switchover to pause the clients, from 1. A higher number begins a new pause. ' +
           'Older versions of pgcm make one attempt, and do not write this field.',
       ).optional(),
+      close_sessions: flag(
+        'True once all clients are paused. Each proxy then closes the sessions of its session endpoint.',
+      ).optional(),
     }),
     'attempt',
+    'closeSessions',
   ).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
     path: ['release'],
     error: 'is required in phase release, and is not allowed in other phases',

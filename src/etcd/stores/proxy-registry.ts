@@ -41,6 +41,7 @@ const pause = z
       kind: kind('paused', 'This proxy has paused all databases that point to the primary.'),
       request: id('The id of the switchover.'),
       attempt,
+      closes_sessions: flag('True once this proxy follows `close_sessions`.').optional(),
     }),
     z.object({
       kind: kind('failed', 'The pause failed, so the clients are not paused.'),
@@ -126,10 +127,33 @@ export const proxyState = new StoredRecord(
         32,
         'The PgBouncers of this proxy.',
       ),
+      endpoints: list(
+        object({
+          name: text(64, '`session` or `read-only`.'),
+          error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
+        }),
+        8,
+        'The endpoints besides the pooled one. Absent if there are none.',
+      ).optional(),
+      backends: object({
+        pooled: list(count('a process id'), 2_000, 'The backends of the pooled PgBouncers.'),
+        sessions: list(count('a process id'), 2_000, 'The backends of the session endpoint.'),
+      })
+        .optional()
+        .meta({
+          description:
+            'The connections of this host to PostgreSQL. Exact during a pause, and otherwise up to 10 s old. Absent if there are none.',
+        }),
+      prepares_statements: flag(
+        'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
+      ).optional(),
       error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
     }),
     'repeatsPauses',
     'waits',
+    'endpoints',
+    'backends',
+    'preparesStatements',
   ),
 );
 

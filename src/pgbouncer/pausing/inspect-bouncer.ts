@@ -1,5 +1,5 @@
 import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../domain/bouncer.js';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import type { BouncerInspection } from '../../domain/inspection.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
@@ -8,6 +8,8 @@ export interface InspectedBouncer {
   readonly inspection: BouncerInspection;
   /** The number of waiting clients. Only the databases that a pause affects are counted. */
   readonly clientsWaiting: number;
+  /** Whether this PgBouncer shares connections between clients, but does not keep their prepared statements apart. */
+  readonly cannotPrepare: boolean;
 }
 
 /** Selects the databases that a pause affects. */
@@ -39,6 +41,11 @@ export async function inspectBouncer(
           bouncer.setting('pool_mode', on),
           bouncer.setting('query_wait_timeout', on),
         ]);
+        const prepared = await bouncer.setting('max_prepared_statements', on).catch((error: unknown) => {
+          // The setting came with PgBouncer 1.21.
+          if (hasCode(error, 'invalid-answer')) return '0';
+          throw error;
+        });
         const scope = held(databases);
         const isHeld = (database: string): boolean => scope === 'all' || scope.includes(database);
         const own = pools.filter(({ database }) => isHeld(database));
@@ -47,13 +54,14 @@ export async function inspectBouncer(
         return {
           inspection: { name, error: '', sessionPooled: session, queryWaitTimeout },
           clientsWaiting: own.reduce((sum, pool) => sum + pool.clientsWaiting, 0),
+          cannotPrepare: prepared === '0' && poolMode !== 'session',
         };
       },
     );
   } catch (thrown) {
     const error = describeError(thrown);
     const inspection = { name, error, sessionPooled: [], queryWaitTimeout: undefined };
-    return { inspection, clientsWaiting: 0 };
+    return { inspection, clientsWaiting: 0, cannotPrepare: false };
   }
 }
 

@@ -81,6 +81,8 @@ const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers
 export class PauseManager implements Service {
   readonly name = 'pause-manager';
   readonly status = new Latest<PauseStatus>({ reasons: [], clientsWaiting: 0, longestWait: 0 });
+  /** True from just before the first PAUSE until after the RESUME. */
+  readonly pausing = new Latest(false);
   readonly begun = new Tally<PauseKind>(pauseKinds);
   /** Counts the pauses that hit their time limit. */
   readonly expired = new Tally<PauseKind>(pauseKinds);
@@ -190,6 +192,7 @@ export class PauseManager implements Service {
       if (!this.paused) this.#executor.measureAnew();
       // `put` starts the expiry timer. Call it before PAUSE, because clients already wait while PAUSE is running.
       this.#active.put(pause);
+      if (!this.pausing.value) this.pausing.set(true);
       try {
         await this.#executor.pauseAll(pause, limits.timeout, primary, signal);
       } catch (error) {
@@ -265,6 +268,7 @@ export class PauseManager implements Service {
     this.#active.markIncomplete();
     await this.#executor.resumeAll(!hasStrict, signal);
     this.#active.clear();
+    this.pausing.set(false);
     clearTimeout(this.#nextCheck);
     this.#publish();
     void this.longestWait.then((longest) => {

@@ -11,6 +11,7 @@ import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { contradictions, missingFiles, nextSettings } from './next-start.js';
+import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 
 const STATE = `
@@ -79,6 +80,7 @@ export function checkServer(
       denied,
       accessRules: hba?.length === 0 ? await accessRules(connection) : [],
       logins: await remoteLogins(connection),
+      sessionUses: await sessionUses(connection),
     };
     return { server, dataDirectory };
   });

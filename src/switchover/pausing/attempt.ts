@@ -2,6 +2,7 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi, PauseOrder } from '../../domain/node-api.js';
 import type { Route } from '../../domain/route.js';
+import type { PauseRequest } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { topologyOf, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
@@ -99,9 +100,20 @@ async function pauseProxies(
   timeout: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
-  const { requests, holder, options, held, log } = context;
-  if (held === undefined) throw new PgcmError('internal', 'a pause needs the lock');
   const startedAt = monotonic();
+  await requestPause(context, { timeout }, signal);
+  const paused = await untilProxiesPaused(context, signal);
+  context.log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
+}
+
+/** Writes the request for the current attempt to etcd. */
+export async function requestPause(
+  context: SwitchoverContext,
+  parts: Pick<PauseRequest, 'timeout' | 'closeSessions'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { requests, holder, options, held } = context;
+  if (held === undefined) throw new PgcmError('internal', 'a pause needs the lock');
   const { pauseExpiry: duration } = options;
   const isProven = context.facts !== undefined && topologyOf(context.facts)?.provenRoutes === true;
   const next = isProven ? context.pausing && context.pausing.from.revision + 1n : undefined;
@@ -111,12 +123,10 @@ async function pauseProxies(
     release: undefined,
     next,
     duration,
-    timeout,
     attempt: attemptOf(context),
+    ...parts,
   } as const;
   await retryRequest(signal, () => requests.write(request, held, signal));
-  const paused = await untilProxiesPaused(context, signal);
-  log.info(events.clientsPause, { proxies: paused.size, elapsed: secondsSince(startedAt) });
 }
 
 /** Pauses the PgBouncers of a node that has no proxy. Returns almost immediately if they are already paused. */

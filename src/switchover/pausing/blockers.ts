@@ -36,7 +36,7 @@ export async function nameBlockers(
   return `on ${primary}, ${[...blockers.slice(0, MOST_NAMED).map(describeTransaction), ...more].join('; ')}`;
 }
 
-async function transactionsOn(
+export async function transactionsOn(
   context: SwitchoverContext,
   signal: AbortSignal,
 ): Promise<readonly OpenTransaction[]> {

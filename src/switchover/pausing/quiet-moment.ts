@@ -9,6 +9,7 @@ import { formatDuration } from '../../util/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { remainingTransactions } from './blockers.js';
+import { sessionsOf } from './sessions.js';
 
 /** A moment is quiet if no transaction is older than this. A younger one probably ends during the first attempt. */
 const QUIET_AGE: Milliseconds = 250;
@@ -68,8 +69,20 @@ export class QuietMoments {
     const context = this.#context;
     const { options } = context;
     const transactions = await remainingTransactions(context, signal);
-    requireNone(blockingFindings(blockersAmong(transactions, options, planOf(context).primary), options));
+    const blockers = blockersAmong(
+      transactions,
+      options,
+      planOf(context).primary,
+      await this.#sessions(signal),
+    );
+    requireNone(blockingFindings(blockers, options));
     return transactions[0];
+  }
+
+  async #sessions(signal: AbortSignal): Promise<ReadonlySet<number>> {
+    const { watched, options } = this.#context;
+    await watched?.proxies.first(options.etcdTimeout, signal);
+    return sessionsOf(this.#context);
   }
 
   #logWait(oldest: OpenTransaction, left: Milliseconds): void {

@@ -1,6 +1,7 @@
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { countSessions, sessionPids } from '../../checks/findings/endpoints.js';
 import { valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, manyListeners, runWithDeadline, sleep } from '../../util/deadline.js';
@@ -8,9 +9,10 @@ import { formatDuration } from '../../util/durations.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { all } from '../nodes.js';
-import { pauseAll, pauseNode, prepare } from '../pausing/attempt.js';
+import { pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
+import { closeSessions } from '../pausing/sessions.js';
 import type { Step } from '../pipeline.js';
 import { Watched } from '../watched.js';
 import { catchUp } from './catch-up.js';
@@ -35,6 +37,8 @@ const GRACE: Milliseconds = 2_000;
  *
  * One long transaction would make all other clients wait. So the step waits for a quiet moment, and begins with a short
  * attempt. With --force, it makes one attempt of full length at once.
+ *
+ * Once all pooled clients are paused, the step has the sessions of the session endpoints closed.
  */
 export const pause: Step<SwitchoverContext> = {
   name: 'pause',
@@ -49,7 +53,9 @@ export const pause: Step<SwitchoverContext> = {
       options.force || options.quietTimeout === 0
         ? ''
         : `wait at most ${formatDuration(options.quietTimeout)} for a quiet moment; `;
-    return `${ended}${quiet}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}`;
+    const { size } = sessionPids(proxies);
+    const sessions = size === 0 ? '' : `; then close ${countSessions(size)}`;
+    return `${ended}${quiet}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}${sessions}`;
   },
   async run(context, signal) {
     const { routes, proxies, options } = context;
@@ -65,11 +71,13 @@ export const pause: Step<SwitchoverContext> = {
     for (let wanted = FIRST_ATTEMPT; ; wanted *= 2) {
       if (!options.force) await moments.next(signal);
       else if (options.terminateBlockers !== undefined) await remainingTransactions(context, signal);
-      if ((await attempt(context, wanted, signal)) === 'paused') return;
+      if ((await attempt(context, wanted, signal)) === 'paused') break;
       // Let the clients catch up. Also, right after a pause all transactions are young, so every moment looks quiet.
       if ((await sleep(wanted, signal)) === 'aborted')
         throw abortError(signal, 'waiting for the next attempt');
     }
+    const order = { timeout: options.pauseTimeout, closeSessions: true };
+    await closeSessions(context, (on) => requestPause(context, order, on), signal);
   },
   undo: release,
 };

@@ -1,0 +1,96 @@
+import type { SessionFeature, SessionUse } from '../../domain/session-use.js';
+import type { Finding, ProxyState } from '../../domain/switchover.js';
+import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
+import { notice } from './finding.js';
+
+/** Notices about the three ways to connect. None of them stands in the way of a switchover. */
+
+const proxiesOf = (facts: Facts): readonly ProxyState[] => valueOf(facts.proxies)?.proxies ?? [];
+
+/** The process ids of the backends on the primary that serve the session endpoints. */
+export function sessionPids(proxies: readonly ProxyState[]): ReadonlySet<number> {
+  return new Set(proxies.flatMap(({ backends }) => backends?.sessions ?? []));
+}
+
+export function countSessions(count: number): string {
+  return count === 1 ? '1 session' : `${count} sessions`;
+}
+
+export function closedSessionFindings(facts: Facts): readonly Finding[] {
+  const proxies = proxiesOf(facts).filter(({ backends }) => (backends?.sessions.length ?? 0) > 0);
+  if (proxies.length === 0) return [];
+  const text =
+    `a switchover closes ${countSessions(sessionPids(proxies).size)} of the session endpoint ` +
+    `(on ${some(proxies.map(({ id }) => id))}); each client must reconnect once`;
+  return [notice('sessions', '', text, '')];
+}
+
+/** @param weigh a broken endpoint is a problem in `pgcm status`, but only a notice before a switchover */
+export function brokenEndpointFindings(facts: Facts, weigh: typeof notice): readonly Finding[] {
+  return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
+    endpoints
+      .filter(({ error }) => error !== '')
+      .map(({ name, error }) =>
+        weigh(
+          'endpoint-broken',
+          `proxy ${id}`,
+          `the ${name} endpoint does not work: ${error}`,
+          `run on ${host}: systemctl status pgcm-pgbouncer@${name}`,
+        ),
+      ),
+  );
+}
+
+export function oldBouncerFindings(facts: Facts): readonly Finding[] {
+  const old = proxiesOf(facts).filter(({ preparesStatements }) => preparesStatements === false);
+  if (old.length === 0) return [];
+  const text =
+    `PgBouncer on ${some(old.map(({ id }) => id))} cannot pool prepared statements, so drivers such as JDBC, psycopg 3, ` +
+    'asyncpg, pgx, postgres.js and ActiveRecord do not work on its pooled and read-only ports';
+  const wayOut =
+    'install PgBouncer 1.24 or later as docs/connect.md describes; with 1.21 to 1.23, set max_prepared_statements = 200 in the template';
+  return [notice('prepared-statements', '', text, wayOut)];
+}
+
+const harms: Readonly<Record<SessionFeature, string>> = {
+  dump: 'dumps or restores a database. This breaks other clients, and a dump may be impossible to restore',
+  'advisory-lock': 'has left an advisory lock on a shared connection. Other clients can take the same lock',
+  listen: 'has run LISTEN. It will miss notifications',
+  setting: 'has changed a setting with SET. This affects other clients, and does not last',
+  prepare: 'uses the statement PREPARE. Other clients can run or replace what it has prepared',
+  cursor: 'uses a cursor outside a transaction. It can lose the cursor at any time',
+  'temporary-table': 'keeps a temporary table beyond a transaction. Other clients can see the table',
+  other: 'does something that needs a session',
+};
+
+/** Pooled clients that do something that needs a session. */
+export function needsSessionFindings(facts: Facts): readonly Finding[] {
+  const primary = primaryNode(facts);
+  const uses = (primary && checkupOf(primary))?.server?.sessionUses ?? [];
+  const pooled = new Set(proxiesOf(facts).flatMap(({ backends }) => backends?.pooled ?? []));
+  const found = uses.filter(({ pid }) => pooled.has(pid)).map((use) => [describeUse(use), use] as const);
+  return [...new Map(found)].slice(0, MOST_NAMED).map(([text, { feature, pid }]) => {
+    const unlock =
+      feature === 'advisory-lock' ? `; to free the lock, run: SELECT pg_terminate_backend(${pid})` : '';
+    return notice(
+      'needs-session',
+      '',
+      text,
+      `connect this client to the session endpoint, see docs/connect.md${unlock}`,
+    );
+  });
+}
+
+function describeUse({ user, database, application, feature }: SessionUse): string {
+  // A lock stays on its connection, which another application of the same role may have used since.
+  const name = feature === 'advisory-lock' ? `last application ${application}` : `application ${application}`;
+  const who = [`role ${user}`, `database ${database}`, application === '' ? 'no application name' : name];
+  return `a pooled client (${who.join(', ')}) ${harms[feature]}`;
+}
+
+const MOST_NAMED = 10;
+
+function some(names: readonly string[]): string {
+  const more = names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : '';
+  return names.slice(0, MOST_NAMED).join(', ') + more;
+}

@@ -1,0 +1,41 @@
+import type { ConfigOf } from '../config/options.js';
+import type { Bouncer } from '../domain/bouncer.js';
+import type { Endpoint, EndpointName } from '../domain/endpoints.js';
+import { PgBouncer } from '../pgbouncer/console.js';
+import { EndpointIni, type EndpointIniOptions } from '../pgbouncer/endpoints/endpoint-ini.js';
+import { readOnlyIni } from '../pgbouncer/endpoints/read-only-ini.js';
+import { PgBouncerSessions } from '../pgbouncer/endpoints/session-control.js';
+import { sessionIni } from '../pgbouncer/endpoints/session-ini.js';
+import type { PgBouncerIni } from '../pgbouncer/pgbouncer-ini.js';
+import type { EndpointParts } from '../proxy/endpoints/endpoints.js';
+
+/** The endpoints that are configured on this host. */
+export function endpointsOf(
+  config: ConfigOf<'proxy'>,
+  pooled: PgBouncerIni,
+  bouncers: readonly Bouncer[],
+): EndpointParts {
+  const timeout = config['pgbouncer-timeout'];
+  const endpoint = (
+    name: EndpointName,
+    port: number,
+    derive: EndpointIniOptions['derive'],
+  ): (Endpoint & { readonly bouncer: PgBouncer }) | undefined => {
+    if (port === 0) return undefined;
+    const bouncer = new PgBouncer({
+      socketDir: config['pgbouncer-socket-dir'][0] ?? '',
+      port,
+      user: config['pgbouncer-user'],
+      password: config['pgbouncer-password'],
+      database: config['pgbouncer-database'],
+      timeout,
+    });
+    const options = { endpoint: name, port, derive, pooled, bouncers: [...bouncers, bouncer], timeout };
+    return { name, bouncer, config: new EndpointIni(options) };
+  };
+  const session = endpoint('session', config['pgbouncer-session-port'], sessionIni);
+  return {
+    session: session && { ...session, control: new PgBouncerSessions(session.bouncer) },
+    readOnly: endpoint('read-only', config['pgbouncer-read-only-port'], readOnlyIni),
+  };
+}

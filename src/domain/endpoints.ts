@@ -1,0 +1,68 @@
+import type { Bouncer } from './bouncer.js';
+import type { WrittenConfig } from './bouncer-config.js';
+import type { RouteView } from './route-view.js';
+
+/** Besides the pooled PgBouncer, a host can run one PgBouncer for each of these ways to connect. */
+export type EndpointName = 'session' | 'read-only';
+
+/** The configuration file of an endpoint. It is derived from the template of the pooled PgBouncer. */
+export interface EndpointConfig {
+  readonly name: string;
+  /** Whether the file already matches `view`. */
+  isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean>;
+  /** @throws PgcmError with the code `unavailable`, `timed-out`, `aborted` or `bad-template` */
+  write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>>;
+}
+
+export interface Endpoint {
+  readonly name: EndpointName;
+  readonly bouncer: Bouncer;
+  readonly config: EndpointConfig;
+}
+
+/** One connection from PgBouncer to PostgreSQL. */
+export interface ServerConnection {
+  /** The process id of the backend. */
+  readonly pid: number;
+  readonly database: string;
+  /** The application_name of the client that uses this connection, or has used it last. */
+  readonly application: string;
+  /** Whether a client uses this connection now. */
+  readonly isLinked: boolean;
+}
+
+/** Shows and replaces the connections of a PgBouncer to PostgreSQL. The methods throw like those of `Bouncer`. */
+export interface ServerConnections {
+  servers(signal: AbortSignal): Promise<readonly ServerConnection[]>;
+  /** Closes each connection as soon as its client releases it. Without `database`, this applies to all databases. */
+  reconnect(database: string | undefined, signal: AbortSignal): Promise<void>;
+}
+
+/** The PgBouncer of the session endpoint. The methods must not be called concurrently. */
+export interface SessionControl {
+  /** Makes new sessions wait. Existing sessions continue. `Bouncer.resume` ends this. */
+  hold(signal: AbortSignal): Promise<void>;
+  /** The process ids of the backends of all sessions. */
+  sessions(signal: AbortSignal): Promise<readonly number[]>;
+  /** From now on, closes each existing session when it has no open transaction. Call `hold` first. */
+  beginClosing(signal: AbortSignal): Promise<void>;
+  /** Call this often after `beginClosing`. @returns whether sessions are left to be closed */
+  continueClosing(signal: AbortSignal): Promise<boolean>;
+  /** Call this before a RELOAD or a RESUME. It also completes the work of a process that died while closing. */
+  endClosing(signal: AbortSignal): Promise<void>;
+  /** Closes the sessions that a RELOAD has left on a former primary. */
+  closeOutdated(signal: AbortSignal): Promise<void>;
+}
+
+/** The backends on the primary that belong to the PgBouncers of one host, by process id. */
+export interface ProxyBackends {
+  readonly pooled: readonly number[];
+  readonly sessions: readonly number[];
+}
+
+export interface EndpointState {
+  /** Not an `EndpointName`, because a later release may add names. */
+  readonly name: string;
+  /** Empty if the endpoint works. */
+  readonly error: string;
+}

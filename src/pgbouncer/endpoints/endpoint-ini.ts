@@ -1,0 +1,133 @@
+import { readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { Bouncer } from '../../domain/bouncer.js';
+import type { WrittenConfig } from '../../domain/bouncer-config.js';
+import type { EndpointConfig, EndpointName } from '../../domain/endpoints.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import type { RouteView } from '../../domain/route-view.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { writeConfigFile } from '../../templates/replace-file.js';
+import { monotonic } from '../../util/clock.js';
+import { runWithDeadline } from '../../util/deadline.js';
+import { ifExists } from '../../util/if-exists.js';
+import { leadsTo } from '../ini.js';
+import type { PgBouncerIni } from '../pgbouncer-ini.js';
+import { linesOf, ownPlaces, withSettings, type Settings } from './derive.js';
+
+export interface Derivation {
+  /** The text of pgbouncer.ini. */
+  readonly ini: string;
+  readonly view: RouteView;
+  /** Whether PgBouncer is 1.21 or later. An older one does not start with a setting that it does not know. */
+  readonly isRecent: boolean;
+}
+
+export interface Derived {
+  readonly ini: string;
+  /** The site can change these in the file NAME.local.ini. */
+  readonly defaults: Settings;
+  readonly fixed: Settings;
+  /** The address by which pgcm recognises that PgBouncer has read the file. */
+  readonly address: string;
+}
+
+export interface EndpointIniOptions {
+  readonly endpoint: EndpointName;
+  readonly port: number;
+  readonly derive: (from: Derivation) => Derived;
+  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'>;
+  /** PgBouncers of this host. The first one that answers tells which settings their version knows. */
+  readonly bouncers: readonly Bouncer[];
+  readonly timeout: Milliseconds;
+}
+
+/** How soon pgcm notices an upgrade of PgBouncer, or a change of NAME.local.ini. */
+const LOOK_INTERVAL: Milliseconds = 5_000;
+
+/**
+ * The file session.ini or read-only.ini, beside pgbouncer.ini. It is derived from the same template, so that a site's
+ * databases and rules for logins apply to all endpoints.
+ */
+export class EndpointIni implements EndpointConfig {
+  readonly name: string;
+  readonly #options: EndpointIniOptions;
+  readonly #localFile: string;
+  #text: string | undefined;
+  #local: Settings = {};
+  #isRecent = false;
+  #lookedAt: Milliseconds | undefined;
+
+  constructor(options: EndpointIniOptions) {
+    const folder = dirname(options.pooled.name);
+    this.name = join(folder, `${options.endpoint}.ini`);
+    this.#localFile = join(folder, `${options.endpoint}.local.ini`);
+    this.#options = options;
+  }
+
+  async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
+    if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= LOOK_INTERVAL)
+      await this.#look(signal);
+    return this.#text === this.#derive(view).ini;
+  }
+
+  async write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>> {
+    if (this.#lookedAt === undefined) await this.#look(signal).catch(() => undefined);
+    const { ini, address } = this.#derive(view);
+    this.#text = undefined;
+    const outcome = await runWithDeadline(`writing ${this.name}`, this.#options.timeout, signal, (on) =>
+      writeConfigFile(this.name, ini, on),
+    );
+    this.#text = ini;
+    return { outcome, leads: leadsTo(ini, address) };
+  }
+
+  #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {
+    const { endpoint, port, derive, pooled } = this.#options;
+    const { ini, defaults, fixed, address } = derive({
+      ini: pooled.render(view),
+      view,
+      isRecent: this.#isRecent,
+    });
+    const settings = { ...defaults, ...this.#local, ...fixed, ...ownPlaces(ini, endpoint, port) };
+    const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
+    return { ini: header + withSettings(ini, settings), address };
+  }
+
+  /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */
+  async #look(signal: AbortSignal): Promise<void> {
+    this.#isRecent = (await this.#askIsRecent(signal)) ?? this.#isRecent;
+    this.#local = await readLocal(this.#localFile, this.#options.timeout, signal);
+    this.#lookedAt = monotonic();
+  }
+
+  async #askIsRecent(signal: AbortSignal): Promise<boolean | undefined> {
+    for (const bouncer of this.#options.bouncers) {
+      try {
+        await bouncer.setting('max_prepared_statements', signal);
+        return true;
+      } catch (error) {
+        if (hasCode(error, 'invalid-answer')) return false;
+      }
+    }
+    return undefined;
+  }
+}
+
+async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<Settings> {
+  const text = await runWithDeadline(`reading ${path}`, timeout, signal, (on) =>
+    ifExists(readFile(path, { encoding: 'utf8', signal: on })),
+  ).catch((cause: unknown) => {
+    if (cause instanceof PgcmError) throw cause;
+    throw new PgcmError('unavailable', `pgcm proxy cannot read ${path}: ${describeError(cause)}`, { cause });
+  });
+  const entries = linesOf(text?.replace(/^\uFEFF/, '') ?? '').flatMap(
+    ({ section, text: line, entry }, at) => {
+      const isSetting = section === '' || section === 'pgbouncer';
+      if (isSetting && entry !== undefined) return [[entry.key, entry.value] as const];
+      if (isSetting && /^\s*([;#[]|$)/.test(line)) return [];
+      const why = 'this file can only contain settings of the section [pgbouncer], as NAME = VALUE';
+      throw new PgcmError('bad-template', `${path}:${at + 1}: ${why}`);
+    },
+  );
+  return Object.fromEntries(entries);
+}

@@ -1,0 +1,44 @@
+import type { Bouncer } from '../../domain/bouncer.js';
+import type { Endpoint, EndpointState, SessionControl } from '../../domain/endpoints.js';
+import type { PublishedTopology } from '../../domain/switchover.js';
+import type { Latest } from '../../util/latest.js';
+import type { Service } from '../../util/service-group.js';
+import { EndpointApplier, type EndpointApplierOptions } from './endpoint-applier.js';
+import { ReadOnlyEndpoint } from './read-only-endpoint.js';
+import { SessionEndpoint, type SessionEndpointOptions } from './session-endpoint.js';
+
+export interface EndpointParts {
+  readonly session?: (Endpoint & { readonly control: SessionControl }) | undefined;
+  readonly readOnly?: Endpoint | undefined;
+}
+
+export interface Surroundings
+  extends Omit<EndpointApplierOptions, 'endpoint'>, Pick<SessionEndpointOptions, 'pausing' | 'ready'> {
+  readonly topology: Latest<PublishedTopology | undefined>;
+}
+
+export interface Endpoints {
+  readonly services: readonly Service[];
+  readonly bouncers: readonly Bouncer[];
+  readonly states: readonly Latest<EndpointState>[];
+  readonly session: SessionEndpoint | undefined;
+}
+
+/** Creates the parts of `pgcm proxy` that serve the session endpoint and the read-only endpoint. */
+export function endpoints(parts: EndpointParts, around: Surroundings): Endpoints {
+  const states: Latest<EndpointState>[] = [];
+  const applierOf = (endpoint: Endpoint): EndpointApplier => {
+    const applier = new EndpointApplier({ ...around, endpoint });
+    states.push(applier.state);
+    return applier;
+  };
+  const session =
+    parts.session && new SessionEndpoint({ ...around, ...parts.session, applier: applierOf(parts.session) });
+  const readOnly = parts.readOnly && new ReadOnlyEndpoint({ ...around, applier: applierOf(parts.readOnly) });
+  return {
+    services: [session, readOnly].filter((service) => service !== undefined),
+    bouncers: [parts.session?.bouncer, parts.readOnly?.bouncer].filter((bouncer) => bouncer !== undefined),
+    states,
+    session,
+  };
+}

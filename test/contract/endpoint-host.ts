@@ -1,0 +1,150 @@
+import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Client, type ClientConfig } from 'pg';
+import { endpointsOf } from '../../src/cli/proxy-endpoints.js';
+import type { ConfigOf } from '../../src/config/options.js';
+import type { EndpointName } from '../../src/domain/endpoints.js';
+import type { PauseRequest, ProxyState } from '../../src/domain/switchover.js';
+import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
+import { proxyDaemon } from '../../src/proxy/daemon.js';
+import { runServices } from '../../src/util/service-group.js';
+import { FakeLog } from '../fakes/log.js';
+import { FakePauseRequests } from '../fakes/pause-requests.js';
+import { FakeProxyRegistry } from '../fakes/proxies.js';
+import { FakeRoutes } from '../fakes/routes.js';
+import { FakeTopologies } from '../fakes/topologies.js';
+import { eventually } from '../support/eventually.js';
+import { pgbouncerProgram, type PgBouncerVersion } from './binaries.js';
+import { giveToServer, startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
+import { freePort, ServerProcess } from './server-process.js';
+
+/** A host with a real proxy and real PgBouncers for all endpoints. Only etcd is fake. */
+export class EndpointHost {
+  readonly routes = new FakeRoutes();
+  readonly topologies = new FakeTopologies(this.routes);
+  readonly requests = new FakePauseRequests();
+  readonly log = new FakeLog();
+  /** Whether the probe finds the primary. */
+  isPrimaryUp = true;
+  state: ProxyState | undefined;
+  readonly processes = new Map<EndpointName, ServerProcess>();
+  #stop = new AbortController();
+  #running: Promise<unknown> = Promise.resolve();
+
+  private constructor(
+    readonly pooled: PgBouncerServer,
+    readonly ports: Readonly<Record<EndpointName, number>>,
+    readonly version: PgBouncerVersion,
+  ) {}
+
+  static async start(version: PgBouncerVersion, databases: string, primary: string): Promise<EndpointHost> {
+    const pooled = await startPgBouncer({ databases: '', version });
+    // The files that the proxy creates must be readable by PgBouncer.
+    chmodSync(pooled.folder, 0o2770);
+    const host = new EndpointHost(
+      pooled,
+      { session: await freePort(), 'read-only': await freePort() },
+      version,
+    );
+    writeFileSync(host.file('template'), `[databases]\n${databases}\n${pooled.settings}`);
+    host.routes.put(primary);
+    await host.startProxy();
+    await host.startEndpoint('session');
+    await host.startEndpoint('read-only');
+    return host;
+  }
+
+  file(name: string): string {
+    return join(this.pooled.folder, name);
+  }
+
+  write(name: string, text: string): void {
+    writeFileSync(this.file(name), text);
+    giveToServer(this.file(name), 0o640);
+  }
+
+  logOf(name: EndpointName): string {
+    return readFileSync(this.file(`pgbouncer-${name}.log`), 'utf8');
+  }
+
+  errorOf(name: EndpointName): string | undefined {
+    return this.state?.endpoints?.find((endpoint) => endpoint.name === name)?.error;
+  }
+
+  async startEndpoint(name: EndpointName): Promise<void> {
+    await eventually(() => existsSync(this.file(`${name}.ini`)) && this.errorOf(name) !== '');
+    const started = new ServerProcess(pgbouncerProgram(this.version), [this.file(`${name}.ini`)]);
+    this.processes.set(name, started);
+    await eventually(() => {
+      if (!started.running) throw new Error(started.output);
+      return this.errorOf(name) === '';
+    });
+  }
+
+  async startProxy(): Promise<void> {
+    this.#stop = new AbortController();
+    const { bouncer, iniFile, folder } = this.pooled;
+    const timeout = 10_000;
+    const files = { configFile: iniFile, templateFile: this.file('template'), timeout };
+    const config = await PgBouncerIni.open(files, this.#stop.signal);
+    const options = {
+      ...{
+        'pgbouncer-socket-dir': [folder],
+        'pgbouncer-timeout': timeout,
+        'pgbouncer-database': 'pgbouncer',
+      },
+      ...{ 'pgbouncer-user': 'pgbouncer', 'pgbouncer-password': '' },
+      ...{
+        'pgbouncer-session-port': this.ports.session,
+        'pgbouncer-read-only-port': this.ports['read-only'],
+      },
+    } as unknown as ConfigOf<'proxy'>;
+    const registration = new FakeProxyRegistry().registration('app01');
+    const { routes, topologies, requests, log } = this;
+    const daemon = proxyDaemon({
+      ...{ routes, topologies, requests, log, config, timeout, outputs: [], probe: undefined },
+      identity: { id: 'app01', host: 'app01', instance: 'i1', version: '0' },
+      registration: { ...registration, set: (state) => void (this.state = state) },
+      bouncers: [bouncer],
+      connections: [bouncer.connections],
+      endpoints: endpointsOf(options, config, [bouncer]),
+      replicas: { maxLag: 16_777_216, fallback: 'none' },
+      hold: {
+        probe: {
+          find: () =>
+            Promise.resolve(this.isPrimaryUp ? { kind: 'accepts' } : { kind: 'silent', why: 'off' }),
+        },
+        ...{ interval: 50, timeout: 60_000, cut: () => Promise.resolve() },
+      },
+      retryInterval: 200,
+      firstReadTimeout: 1_000,
+    });
+    this.#running = runServices(daemon.services, this.#stop.signal);
+  }
+
+  async stopProxy(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  /** Writes a pause request, as a switchover does. */
+  request(parts: Partial<PauseRequest>): void {
+    const usual = { id: 'a', phase: 'pause', release: undefined, next: undefined } as const;
+    this.requests.put({ ...usual, duration: 60_000, timeout: 10_000, ...parts });
+  }
+
+  async connect(name: EndpointName | 'pooled', config: ClientConfig = {}): Promise<Client> {
+    const port = name === 'pooled' ? this.pooled.port : this.ports[name];
+    const client = new Client({ host: '127.0.0.1', port, user: 'postgres', database: 'postgres', ...config });
+    client.on('error', () => undefined);
+    await client.connect();
+    return client;
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.processes.values()].map((one) => one.end('SIGKILL')));
+    await this.stopProxy();
+    await this.pooled.kill();
+    await this.pooled.stop();
+  }
+}

@@ -1,6 +1,6 @@
 import type { ConfigOf } from '../config/options.js';
-import type { Bouncer } from '../domain/bouncer.js';
 import type { Endpoint, EndpointName } from '../domain/endpoints.js';
+import type { BouncerAbilities } from '../pgbouncer/abilities.js';
 import { PgBouncer } from '../pgbouncer/console.js';
 import { EndpointIni, type EndpointIniOptions } from '../pgbouncer/endpoints/endpoint-ini.js';
 import { readOnlyIni } from '../pgbouncer/endpoints/read-only-ini.js';
@@ -13,7 +13,7 @@ import type { EndpointParts } from '../proxy/endpoints/endpoints.js';
 export function endpointsOf(
   config: ConfigOf<'proxy'>,
   pooled: PgBouncerIni,
-  bouncers: readonly Bouncer[],
+  abilities: BouncerAbilities,
 ): EndpointParts {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
@@ -30,7 +30,7 @@ export function endpointsOf(
       database: config['pgbouncer-database'],
       timeout,
     });
-    const options = { endpoint: name, port, derive, pooled, bouncers: [...bouncers, bouncer], timeout };
+    const options = { endpoint: name, port, derive, pooled, abilities, timeout };
     return { name, bouncer, config: new EndpointIni(options) };
   };
   const session = endpoint('session', config['pgbouncer-session-port'], sessionIni);

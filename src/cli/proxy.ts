@@ -12,6 +12,7 @@ import { EtcdPauseRequests } from '../etcd/stores/pause-requests.js';
 import { proxyRegistration } from '../etcd/stores/proxy-registry.js';
 import { apiServer } from '../grpc/server.js';
 import { TemplatedOutput } from '../proxy/outputs/templated-output.js';
+import { BouncerAbilities } from '../pgbouncer/abilities.js';
 import { PgBouncerIni } from '../pgbouncer/pgbouncer-ini.js';
 import { textOf, withConnection } from '../postgres/client/connection.js';
 import { HandshakeProbe } from '../postgres/client/handshake-probe.js';
@@ -39,8 +40,11 @@ import { proxyHttp } from './proxy-http.js';
 import { version } from './version.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
+  const bouncers = bouncersOf(config);
+  const abilities = new BouncerAbilities(bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
-  const bouncerConfig = await openTemplate(config, signal);
+  const bouncerConfig = await openTemplate(config, abilities, signal);
+  await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
   const etcd = await openEtcd(config, log, etcdTls);
   const host = hostname();
@@ -53,7 +57,6 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
   const probe = routeProbe(config, toPostgres);
-  const bouncers = bouncersOf(config);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
     // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
@@ -65,7 +68,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     bouncers,
     connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,
-    endpoints: endpointsOf(config, bouncerConfig, bouncers),
+    endpoints: endpointsOf(config, bouncerConfig, abilities),
     outputs: config.output.map((output) => new TemplatedOutput(output)),
     replicas: {
       maxLag: config['max-replica-lag'],
@@ -103,7 +106,11 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   });
   try {
     const choosing = choosingEtcdMember(etcd, daemon);
-    return await runDaemon([...daemon.services, choosing, socket, http, watchdog, etcdTls], log, signal);
+    return await runDaemon(
+      [...daemon.services, abilities, choosing, socket, http, watchdog, etcdTls],
+      log,
+      signal,
+    );
   } finally {
     probe?.close();
     etcd.close();
@@ -131,13 +138,18 @@ function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): S
 }
 
 /** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
-async function openTemplate(config: ConfigOf<'proxy'>, signal: AbortSignal): Promise<PgBouncerIni> {
+async function openTemplate(
+  config: ConfigOf<'proxy'>,
+  abilities: BouncerAbilities,
+  signal: AbortSignal,
+): Promise<PgBouncerIni> {
   try {
     return await PgBouncerIni.open(
       {
         configFile: config['pgbouncer-config-file'],
         templateFile: config['pgbouncer-config-template-file'],
         timeout: config['pgbouncer-timeout'],
+        abilities,
       },
       signal,
     );

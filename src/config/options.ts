@@ -952,9 +952,8 @@ export const options = {
       'Aborts statements that hang on a lost primary. The proxy does so after two unanswered checks in a ' +
       'row, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
       'connections from this host to probe-port on the lost primary. This works only if the proxy has the ' +
-      'capability CAP_NET_ADMIN, and PgBouncer connects to probe-port. Otherwise, statements hang until ' +
-      'the tcp_* timeouts in the PgBouncer template expire. With the template that comes with pgcm, these ' +
-      'timeouts expire after 3 seconds.',
+      'capability CAP_NET_ADMIN, and PgBouncer connects to probe-port. Otherwise, statements can hang for ' +
+      'many minutes, unless you set tcp_user_timeout in the PgBouncer template.',
   }),
 
   // Commands for administrators

@@ -20,6 +20,8 @@ export interface ViewedMember {
 
 /** All values that templates can use. */
 export interface RouteView {
+  /** Whether PgBouncer pools prepared statements. Set only for PgBouncer's own template. */
+  readonly preparedStatements?: boolean;
   /**
    * The address of the primary, from the route key in etcd. etcd also has a list of the members and their roles. If
    * that list shows a different primary, templates still get the address from the route key.

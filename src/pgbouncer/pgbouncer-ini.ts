@@ -8,6 +8,7 @@ import type { Template } from '../templates/template.js';
 import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
 import { runWithDeadline } from '../util/deadline.js';
+import type { BouncerAbilities } from './abilities.js';
 import { leadsTo, withoutHost } from './ini.js';
 
 export interface PgBouncerIniOptions {
@@ -17,6 +18,7 @@ export interface PgBouncerIniOptions {
   readonly templateFile: string;
   /** The time limit for reading the template, and for writing pgbouncer.ini. */
   readonly timeout: Milliseconds;
+  readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
 }
 
 /** The file pgbouncer.ini. `write` creates it from the administrator's template and the address of the primary. */
@@ -49,11 +51,12 @@ export class PgBouncerIni implements BouncerConfig {
   }
 
   render(view: RouteView): string {
-    return this.#file.template.render(view);
+    const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
+    return this.#file.template.render({ ...view, preparedStatements });
   }
 
   isCurrent(view: RouteView): boolean {
-    return this.#text !== undefined && this.#text === this.#file.template.render(view);
+    return this.#text !== undefined && this.#text === this.render(view);
   }
 
   write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig> {
@@ -65,7 +68,7 @@ export class PgBouncerIni implements BouncerConfig {
 
   async #write(view: RouteView, what: string, signal: AbortSignal): Promise<WrittenConfig> {
     const staleTemplate = await this.#file.refresh(signal);
-    const text = this.#file.template.render(view);
+    const text = this.render(view);
     checkHosts(text, this.#options.templateFile);
     this.#text = undefined;
     const outcome = await runWithDeadline(what, this.#options.timeout, signal, (within) =>

@@ -45,9 +45,13 @@ export class BouncerReloader {
    * they match
    * @throws the same PgcmErrors as Bouncer
    */
-  async check({ leads, address, mayLeadNowhere }: WrittenRoute, signal: AbortSignal): Promise<string | undefined> {
+  async check(
+    { leads, address, mayLeadNowhere }: WrittenRoute,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
     const databases = await this.bouncer.databases(signal);
-    if (mayLeadNowhere === true && leads.databases.size === 0 && leads.otherwise === undefined) return undefined;
+    if (mayLeadNowhere === true && leads.databases.size === 0 && leads.otherwise === undefined)
+      return undefined;
     return findMismatch(databases, leads, address);
   }
 

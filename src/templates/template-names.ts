@@ -41,6 +41,7 @@ export const templateNames = {
     Standbys: members,
     Replicas: members,
     Members: members,
+    PreparedStatements: text,
     Cluster: {
       kind: 'fields',
       fields: { SystemIdentifier: text, Timeline: text, State: text },
@@ -62,6 +63,7 @@ export function templateContext(view: RouteView): Record<keyof typeof templateNa
     Standbys: standbys.map(named),
     Replicas: replicas.map(named),
     Members: view.members.map(named),
+    PreparedStatements: view.preparedStatements === true,
     Cluster: cluster !== undefined && {
       SystemIdentifier: cluster.systemIdentifier,
       Timeline: String(cluster.timeline),

@@ -5,6 +5,7 @@ import { endpointsOf } from '../../src/cli/proxy-endpoints.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import type { EndpointName } from '../../src/domain/endpoints.js';
 import type { PauseRequest, ProxyState } from '../../src/domain/switchover.js';
+import { BouncerAbilities } from '../../src/pgbouncer/abilities.js';
 import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
 import { proxyDaemon } from '../../src/proxy/daemon.js';
 import { runServices } from '../../src/util/service-group.js';
@@ -85,7 +86,9 @@ export class EndpointHost {
     this.#stop = new AbortController();
     const { bouncer, iniFile, folder } = this.pooled;
     const timeout = 10_000;
-    const files = { configFile: iniFile, templateFile: this.file('template'), timeout };
+    const abilities = new BouncerAbilities([bouncer]);
+    await abilities.look(this.#stop.signal);
+    const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
     const config = await PgBouncerIni.open(files, this.#stop.signal);
     const options = {
       ...{
@@ -107,7 +110,7 @@ export class EndpointHost {
       registration: { ...registration, set: (state) => void (this.state = state) },
       bouncers: [bouncer],
       connections: [bouncer.connections],
-      endpoints: endpointsOf(options, config, [bouncer]),
+      endpoints: endpointsOf(options, config, abilities),
       replicas: { maxLag: 16_777_216, fallback: 'none' },
       hold: {
         probe: {

@@ -148,7 +148,7 @@ for (const version of ['new', 'old'] as const) {
       const isRefused = (): Promise<boolean> =>
         host.connect('session').then(
           (one) => one.end().then(() => false),
-          (error: Error) => /no more connections allowed/.test(error.message),
+          (error: unknown) => /no more connections allowed/.test(String(error)),
         );
       await eventually(isRefused, { every: 200 });
       await client.query('BEGIN');
@@ -169,10 +169,10 @@ for (const version of ['new', 'old'] as const) {
       ];
       await dump.query(`SELECT set_config('search_path', '', false)`);
       await app.query('BEGIN');
-      assert.equal(await valueOf(app, `current_setting('search_path')`), '""');
+      assert.equal(await valueOf(app, `current_setting('search_path')`), '');
       await dump.query('BEGIN');
       await app.query('COMMIT');
-      await eventually(async () => (await valueOf(app, `current_setting('search_path')`)) !== '""');
+      await eventually(async () => (await valueOf(app, `current_setting('search_path')`)) !== '');
       await dump.query('COMMIT');
     });
 

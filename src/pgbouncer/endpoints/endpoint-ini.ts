@@ -1,15 +1,15 @@
 import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import type { Bouncer } from '../../domain/bouncer.js';
 import type { WrittenConfig } from '../../domain/bouncer-config.js';
 import type { EndpointConfig, EndpointName } from '../../domain/endpoints.js';
-import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
 import type { RouteView } from '../../domain/route-view.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { ifExists } from '../../util/if-exists.js';
+import type { BouncerAbilities } from '../abilities.js';
 import { leadsTo } from '../ini.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type Settings } from './derive.js';
@@ -36,12 +36,11 @@ export interface EndpointIniOptions {
   readonly port: number;
   readonly derive: (from: Derivation) => Derived;
   readonly pooled: Pick<PgBouncerIni, 'name' | 'render'>;
-  /** PgBouncers of this host. The first one that answers tells which settings their version knows. */
-  readonly bouncers: readonly Bouncer[];
+  readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
   readonly timeout: Milliseconds;
 }
 
-/** How soon pgcm notices an upgrade of PgBouncer, or a change of NAME.local.ini. */
+/** How soon pgcm notices a change of NAME.local.ini. */
 const LOOK_INTERVAL: Milliseconds = 5_000;
 
 /**
@@ -54,7 +53,6 @@ export class EndpointIni implements EndpointConfig {
   readonly #localFile: string;
   #text: string | undefined;
   #local: Settings = {};
-  #isRecent = false;
   #lookedAt: Milliseconds | undefined;
 
   constructor(options: EndpointIniOptions) {
@@ -82,11 +80,11 @@ export class EndpointIni implements EndpointConfig {
   }
 
   #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {
-    const { endpoint, port, derive, pooled } = this.#options;
+    const { endpoint, port, derive, pooled, abilities } = this.#options;
     const { ini, defaults, fixed, address } = derive({
       ini: pooled.render(view),
       view,
-      isRecent: this.#isRecent,
+      isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
     });
     const settings = { ...defaults, ...this.#local, ...fixed, ...ownPlaces(ini, endpoint, port) };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
@@ -95,21 +93,8 @@ export class EndpointIni implements EndpointConfig {
 
   /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */
   async #look(signal: AbortSignal): Promise<void> {
-    this.#isRecent = (await this.#askIsRecent(signal)) ?? this.#isRecent;
     this.#local = await readLocal(this.#localFile, this.#options.timeout, signal);
     this.#lookedAt = monotonic();
-  }
-
-  async #askIsRecent(signal: AbortSignal): Promise<boolean | undefined> {
-    for (const bouncer of this.#options.bouncers) {
-      try {
-        await bouncer.setting('max_prepared_statements', signal);
-        return true;
-      } catch (error) {
-        if (hasCode(error, 'invalid-answer')) return false;
-      }
-    }
-    return undefined;
   }
 }
 

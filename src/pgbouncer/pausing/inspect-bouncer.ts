@@ -1,6 +1,7 @@
 import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../domain/bouncer.js';
-import { describeError, hasCode } from '../../domain/errors.js';
+import { describeError } from '../../domain/errors.js';
 import type { BouncerInspection } from '../../domain/inspection.js';
+import { preparedStatementsOf } from '../../domain/prepared-statements.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 
@@ -41,11 +42,7 @@ export async function inspectBouncer(
           bouncer.setting('pool_mode', on),
           bouncer.setting('query_wait_timeout', on),
         ]);
-        const prepared = await bouncer.setting('max_prepared_statements', on).catch((error: unknown) => {
-          // The setting came with PgBouncer 1.21.
-          if (hasCode(error, 'invalid-answer')) return '0';
-          throw error;
-        });
+        const prepared = await preparedStatementsOf(bouncer, on);
         const scope = held(databases);
         const isHeld = (database: string): boolean => scope === 'all' || scope.includes(database);
         const own = pools.filter(({ database }) => isHeld(database));
@@ -54,7 +51,7 @@ export async function inspectBouncer(
         return {
           inspection: { name, error: '', sessionPooled: session, queryWaitTimeout },
           clientsWaiting: own.reduce((sum, pool) => sum + pool.clientsWaiting, 0),
-          cannotPrepare: prepared === '0' && poolMode !== 'session',
+          cannotPrepare: prepared !== 'on' && poolMode !== 'session',
         };
       },
     );

@@ -59,6 +59,8 @@ export class FakeCluster {
   transactionsBlock = false;
   /** Whether proxies that join from now on are of the current version, which repeats pauses and reports waits. */
   proxiesRepeat = false;
+  /** Whether the proxies confirm an order to close their sessions. */
+  closesSessions = true;
   rejoined: RejoinOutcome = { kind: 'streaming', already: false };
   targetState: TargetState = 'ready';
   constraint = false;
@@ -135,6 +137,14 @@ export class FakeCluster {
             const error = 'a transaction stayed open';
             this.#tell(proxy, { ...running, pause: { kind: 'failed', request: request.id, error } });
           }
+        } else if (
+          request.closeSessions &&
+          this.closesSessions &&
+          proxy.pause.kind === 'paused' &&
+          !proxy.pause.closesSessions
+        ) {
+          this.deeds.push(`close ${proxy.id}`);
+          this.proxies.put({ ...proxy, pause: { ...proxy.pause, closesSessions: true } });
         } else this.#tell(proxy, { ...proxy, route });
       }
     });

@@ -1,0 +1,152 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { statusFindings } from '../../src/checks/findings/all.js';
+import type { OpenTransaction } from '../../src/domain/inspection.js';
+import type { SessionUse } from '../../src/domain/session-use.js';
+import type { ProxyState } from '../../src/domain/switchover.js';
+import { describeDryRun, dryRun } from '../../src/switchover/dry-run.js';
+import { switchoverSteps } from '../../src/switchover/switchover.js';
+import { checkupWith } from '../fakes/checkup.js';
+import { healthyFacts } from '../fakes/facts.js';
+import { run } from '../fakes/switchover-run.js';
+import { FakeCluster } from '../fakes/switchover.js';
+import { eventually, stays } from '../support/eventually.js';
+
+const SESSION = 4711;
+
+/** A transaction that grows older, as a real one does. */
+function transaction(age: number, pid = SESSION): OpenTransaction {
+  const began = performance.now() - age;
+  return {
+    ...{
+      pid,
+      user: 'app',
+      database: 'shop',
+      application: 'pg_dump',
+      address: '',
+      state: 'active',
+      query: 'COPY',
+    },
+    get age() {
+      return performance.now() - began;
+    },
+  };
+}
+
+async function clusterWith(parts: Partial<ProxyState>): Promise<FakeCluster> {
+  const cluster = new FakeCluster();
+  const [proxy = assert.fail()] = (await cluster.proxies.list()).proxies;
+  cluster.proxies.put({ ...proxy, ...parts });
+  return cluster;
+}
+
+const withSessions = (): Promise<FakeCluster> =>
+  clusterWith({ backends: { pooled: [7], sessions: [SESSION, 4712] } });
+const closings = ({ requests }: FakeCluster): number =>
+  requests.written.filter((one) => one.closeSessions).length;
+
+describe('a switchover with clients on the session endpoint', () => {
+  it('closes the sessions once, after the pause and before the move', async () => {
+    const cluster = await withSessions();
+    const report = await run(cluster);
+    assert.equal(report.status, 0, report.message);
+    const deeds = cluster.deeds.filter((deed) => /^(pause app01|close|migrate)/.test(deed));
+    assert.deepEqual(deeds, ['pause app01', 'close app01', 'migrate via pg01']);
+  });
+
+  it('asks for nothing more if there are no sessions, and closes none if the pause fails', async () => {
+    const [without, failing] = [new FakeCluster(), await withSessions()];
+    failing.proxyAnswer = 'failed';
+    assert.deepEqual([(await run(without)).status, (await run(failing)).status], [0, 4]);
+    assert.deepEqual([closings(without), closings(failing)], [0, 0]);
+  });
+
+  it('moves the primary only when a young transaction has ended', async () => {
+    const cluster = await withSessions();
+    cluster.transactions = [transaction(0)];
+    const running = run(cluster, cluster.context({ force: true, pauseTimeout: 20_000, pauseExpiry: 60_000 }));
+    await eventually(() => closings(cluster) === 1);
+    await stays(() => !cluster.constraint && cluster.primary === 'pg01', 300);
+    cluster.transactions = [];
+    const { status, findings } = await running;
+    assert.deepEqual([status, findings.filter(({ kind }) => kind === 'session-aborted')], [0, []]);
+  });
+
+  for (const [age, force] of [
+    [3_600_000, false],
+    [0, true],
+  ] as const) {
+    it(`is not prevented by a transaction of ${age} ms that never ends, and reports it as aborted`, async () => {
+      const cluster = await withSessions();
+      cluster.transactions = [transaction(age)];
+      const { status, findings } = await run(cluster, cluster.context({ force, quietTimeout: 200 }));
+      assert.equal(status, 0);
+      assert.match(findings.find(({ kind }) => kind === 'session-aborted')?.text ?? '', /pid 4711 .*pg_dump/);
+    });
+  }
+
+  it('is still refused because of an old transaction of another client', async () => {
+    const cluster = await withSessions();
+    cluster.transactions = [transaction(3_600_000, 7)];
+    assert.equal((await run(cluster)).status, 3);
+  });
+
+  it('is not prevented by a proxy that does not confirm the closing, or by a broken endpoint', async () => {
+    const cluster = await clusterWith({
+      backends: { pooled: [], sessions: [SESSION] },
+      endpoints: [{ name: 'read-only', error: 'down' }],
+    });
+    cluster.closesSessions = false;
+    assert.equal((await run(cluster)).status, 0);
+  });
+
+  it('says in the dry run how many sessions it closes', async () => {
+    const cluster = await withSessions();
+    const text = describeDryRun(
+      await dryRun(cluster.context(), switchoverSteps, new AbortController().signal),
+    );
+    assert.match(text, /pause: .*then close 2 sessions/);
+    assert.match(text, /notice: a switchover closes 2 sessions of the session endpoint \(on app01\)/);
+  });
+});
+
+describe('pgcm status about the ways to connect', () => {
+  const found = async (cluster: FakeCluster, wanted: string): Promise<readonly string[]> =>
+    statusFindings((await healthyFacts(cluster)).facts, () => true)
+      .filter(({ kind }) => kind === wanted)
+      .map(({ weight, text, wayOut }) => `${weight}: ${text} (${wayOut})`);
+
+  it('names the role and the application of a pooled client that needs a session, and no other client', async () => {
+    const cluster = await clusterWith({ backends: { pooled: [1, 2], sessions: [3] } });
+    const use = (pid: number, application: string): SessionUse => ({
+      pid,
+      user: 'app',
+      database: 'shop',
+      application,
+      feature: 'listen',
+    });
+    const sessionUses = [use(1, 'jobs'), use(2, 'jobs'), use(3, 'session'), use(4, 'direct')];
+    cluster.inspections.set('pg01', (node) => ({ ...node, checkup: checkupWith({ sessionUses }) }));
+    const [only, ...others] = await found(cluster, 'needs-session');
+    assert.match(
+      only ?? '',
+      /^notice: .*role app, database shop, application jobs\) has run LISTEN.*session endpoint/,
+    );
+    assert.deepEqual(others, []);
+  });
+
+  it('says what an old PgBouncer cannot do, and how to upgrade', async () => {
+    const [text] = await found(await clusterWith({ preparesStatements: false }), 'prepared-statements');
+    assert.match(text ?? '', /^notice: PgBouncer on app01 .*JDBC.*install PgBouncer/);
+    assert.deepEqual(await found(new FakeCluster(), 'prepared-statements'), []);
+  });
+
+  it('reports an endpoint that does not work as a problem', async () => {
+    const endpoints = [
+      { name: 'session', error: 'no socket' },
+      { name: 'read-only', error: '' },
+    ];
+    const texts = await found(await clusterWith({ endpoints }), 'endpoint-broken');
+    assert.match(texts.join('\n'), /^forbids: the session endpoint .*no socket.*pgcm-pgbouncer@session\)$/);
+  });
+});

@@ -96,6 +96,21 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     assert.equal(stops, 1);
   });
 
+  it('the action "start" outlasts a slow disk, but fails at any other problem', async () => {
+    const stopped = { ...primary, state: 'stopped' } as const;
+    const start = async (isTimeout: boolean): Promise<string> => {
+      const answer = ask('start');
+      await setTimeout(100);
+      orders.onReport(stopped, 'doing', 'no answer within 2s', isTimeout);
+      await setTimeout(100);
+      report({ state: 'standby' });
+      return await answer;
+    };
+    assert.match(await start(true), /^0\n/);
+    report({ state: 'stopped' });
+    assert.match(await start(false), /^1\n.*no answer within 2s/);
+  });
+
   it('after a restart of pgcm, the action "monitor" waits until PostgreSQL has said whether it is the primary', async () => {
     const silent = { state: 'starting', timeline: 0, isKnown: false } as const;
     observer.unansweredSince = monotonic();

@@ -78,6 +78,7 @@ export class ControlLoop implements Service {
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
+  #isTimeout = false;
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isHealthy = false;
   #local: LocalView = {
@@ -122,7 +123,7 @@ export class ControlLoop implements Service {
       try {
         const action = await this.#runIteration(signal);
         if (this.#problems.settle('turn')) this.#failures = 0;
-        this.#problem = undefined;
+        [this.#problem, this.#isTimeout] = [undefined, false];
         if (action === 'wait') {
           if (this.#options.observer.acceptsQueries) this.#slots.keep();
           if (this.#local.state === 'standby') this.#prepareForPromotion();
@@ -138,7 +139,7 @@ export class ControlLoop implements Service {
   #report(local: LocalView, doing: string): void {
     const failedStart = local.state === 'stopped' ? this.#problem : undefined;
     this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
-    this.#options.director?.onReport(local, doing, this.#problem);
+    this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
   }
 
   /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
@@ -332,6 +333,7 @@ export class ControlLoop implements Service {
     const delay = backoffDelay(this.#failures, RETRY);
     this.#failures += 1;
     this.#problem = text;
+    this.#isTimeout = hasCode(error, 'timed-out');
     this.#report(this.#local, text);
     if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
     // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end

@@ -32,8 +32,9 @@ export interface Director {
   /**
    * Called after each check of the local PostgreSQL.
    * `problem` says why the control loop's last action failed. It is undefined if that action succeeded.
+   * `isTimeout` says that the action only took too long.
    */
-  onReport(local: LocalView, doing: string, problem: string | undefined): void;
+  onReport(local: LocalView, doing: string, problem: string | undefined, isTimeout: boolean): void;
 
   /** Runs the control loop, and interrupts it when the external cluster manager requests a start, stop or promotion. */
   run(parts: DirectedParts, signal: AbortSignal): Promise<void>;

@@ -64,6 +64,8 @@ export class Orders implements Director {
   #isPromotable = false;
   /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
+  /** Whether the control loop's last failure was a timeout. The loop tries again, and may well succeed. */
+  #isSlow = false;
   /**
    * The last known state of PostgreSQL. The value is undefined at first, and is reset whenever an order has acted on
    * PostgreSQL. The control loop's next check sets it again.
@@ -103,7 +105,8 @@ export class Orders implements Director {
     return { ...decision, action: 'wait', why: 'PostgreSQL is down, and Pacemaker decides when it starts' };
   }
 
-  onReport(local: LocalView, doing: string, problem: string | undefined): void {
+  onReport(local: LocalView, doing: string, problem: string | undefined, isTimeout = false): void {
+    this.#isSlow = isTimeout;
     this.#lastReport.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
     // PostgreSQL has died. Tell Pacemaker now, instead of waiting for the next monitor action.
     if (isDown(local.state) && !this.#mayStart) this.#rate(local);
@@ -267,7 +270,9 @@ export class Orders implements Director {
     for (;;) {
       const { state, recovery, problem } = await this.#awaitReport(signal);
       if (state === 'standby' || state === 'primary' || recovery === 'waits') return;
-      if (problem !== undefined) throw new PgcmError('refused', problem);
+      // Pacemaker bans a node after one failed start. A disk that is busy after a boot is no reason for that.
+      if (problem !== undefined && (!this.#isSlow || monotonic() > end))
+        throw new PgcmError('refused', problem);
       if (isEnough() || monotonic() > end) return;
       await this.#lastReport.changed(end - monotonic(), signal);
     }

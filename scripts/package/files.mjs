@@ -70,7 +70,7 @@ export function addControl(root, { version, architecture, depends }) {
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const size = String(Math.ceil(bytes / 1024));
   const values = { version, architecture, depends: depends.join(', '), size, ...ownUnits() };
-  for (const name of ['control', 'preinst', 'postinst', 'prerm', 'postrm']) {
+  for (const name of ['control', 'preinst', 'postinst', 'prerm', 'postrm', 'triggers']) {
     const text = templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
     write(join(root, 'DEBIAN', name), text);
   }

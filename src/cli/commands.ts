@@ -96,6 +96,16 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  'update-setup': {
+    summary: 'give this host the endpoints and defaults of a new installation',
+    about: [
+      'Run this command on each host after an upgrade of pgcm. It turns on the session and read-only endpoints, and ' +
+        "updates the settings in PgBouncer's template that still have the default of an earlier release. Your own " +
+        'changes stay. The command lists what it changes and what it keeps, and leaves a copy beside each file. Needs root.',
+      'Clients notice nothing, and you can repeat the command. It is only for hosts that `pgcm init` or `pgcm join` has set up.',
+    ],
+    statuses: usual,
+  },
   'join-service': {
     summary: 'answer new hosts that want to join',
     about: ['systemd starts this command on a database host when a new host connects to port 8631.'],
@@ -256,6 +266,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'For clients that do not use PgBouncer. Prints a libpq URI that lists all members of the cluster. libpq tries them in ' +
         'order until it finds a member with the role that you chose with --role. By default, the current primary comes first. With --role replica, the ' +
         'healthy standbys come first. The URI does not contain a password.',
+      'With --endpoint pooled, session or read-only, the URI leads to PgBouncer instead. Without --endpoint, these three ' +
+        'URIs are listed on stderr. stdout always has exactly one URI.',
     ],
     statuses: [...usual, interrupted],
   },

@@ -1,10 +1,12 @@
 import { connectionString } from '../setup/database-host.js';
+import { findExisting } from '../setup/existing.js';
 import { initSteps } from '../setup/init.js';
+import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import type { Command } from './context.js';
-import { newToken, externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
 
 export const run: Command<'init'> = async ({ config, flags, signal, stdout }) => {
@@ -21,8 +23,11 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
   stdout.write(
     `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`,
   );
+  const existing = config.existing === '' ? undefined : await findExisting(system, config.existing);
+  const md5 = existing === undefined ? '' : await md5Warning(system, existing.place.port);
   if (config['dry-run']) {
     showPlan(steps, stdout);
+    stdout.write(md5);
     return 0;
   }
   await runSteps(steps, stdout);
@@ -42,6 +47,7 @@ Connect:           psql '${connectionString('localhost')}'
 Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}
 Show the cluster:  pgcm status
 Move the primary:  pgcm failover
-`);
+
+${await howToConnect(system, signal)}${md5}`);
   return 0;
 };

@@ -6,7 +6,7 @@ import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { parseToken } from '../setup/tokens.js';
 import type { Command } from './context.js';
-import { externalEtcd, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {
@@ -57,5 +57,6 @@ Add a host:        pgcm token
 With three database hosts, the cluster survives the loss of any one host.
 `);
   }
+  stdout.write(`\n${await howToConnect(system, signal)}`);
   return 0;
 };

@@ -30,6 +30,7 @@ export const allCommands: Commands = {
   leave: () => import('./leave.js'),
   remove: () => import('./remove.js'),
   renew: () => import('./renew.js'),
+  'update-setup': () => import('./update-setup.js'),
   'join-service': () => import('./join-service.js'),
   supervise: () => loadInSmallHeap(() => import('./supervise.js'), 'for-good'),
   proxy: () => loadInSmallHeap(() => import('./proxy.js'), 'while-loading'),

@@ -1,7 +1,10 @@
 import { execPath, getuid } from 'node:process';
-import type { Config } from '../config/options.js';
+import { readTomlFile } from '../config/files.js';
+import { options, type Config } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
+import { oldBouncerWarning } from '../setup/bouncer-version.js';
+import { extraEndpointsIn, pooledEndpoint } from '../setup/endpoints.js';
 import type { Host } from '../setup/host.js';
 import { ownAddress } from '../setup/host.js';
 import { externalEtcdSettings, type ExternalEtcd } from '../setup/external-etcd.js';
@@ -12,6 +15,7 @@ import { programFile } from '../util/package-root.js';
 import type { Output } from './context.js';
 import { memberName } from './native.js';
 import { openEtcd } from './parts.js';
+import { waysToConnect } from './ways-to-connect.js';
 
 /** Code that is shared by the installation commands, such as `pgcm init` and `pgcm join`. */
 
@@ -50,6 +54,17 @@ export const silentLog: Log = {
   error: () => undefined,
   with: () => silentLog,
 };
+
+/** How applications reach the PgBouncers that config.toml describes, with a warning if PgBouncer is too old. */
+export async function howToConnect(system: System, signal: AbortSignal): Promise<string> {
+  const { table } = await readTomlFile(places.config, signal);
+  const ports = options['pgbouncer-port'].kind.readToml(table['pgbouncer-port']);
+  const [port = pooledEndpoint.port] = ports.ok ? ports.value : [];
+  const endpoints = [{ ...pooledEndpoint, port }, ...extraEndpointsIn(table)];
+  const vip = typeof table['vip'] === 'string' ? table['vip'] : '';
+  const login = { host: 'localhost', user: 'app', database: 'app' };
+  return waysToConnect(endpoints, login, vip) + (await oldBouncerWarning(system));
+}
 
 export function showPlan(steps: readonly Step[], stdout: Output): void {
   stdout.write(steps.map(({ what }, index) => `  ${index + 1}. ${what}\n`).join(''));

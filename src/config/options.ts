@@ -47,10 +47,11 @@ export const commandNames = [
   'leave',
   'remove',
   'renew',
+  'update-setup',
   'join-service',
 ] as const;
 
-const usingEtcd = commandNames.filter((name) => name !== 'token');
+const usingEtcd = commandNames.filter((name) => name !== 'token' && name !== 'update-setup');
 
 export type CommandName = (typeof commandNames)[number];
 
@@ -310,13 +311,13 @@ export const options = {
   'pgbouncer-port': option({
     kind: list(port()),
     default: [6432],
-    commands: daemons,
+    commands: [...daemons, 'show-uri'],
     explain: 'listen_port of PgBouncer. If this host runs several PgBouncers, list the port of each.',
   }),
   'pgbouncer-session-port': option({
     kind: integer(0, 65_535, 'PORT'),
     default: 0,
-    commands: ['proxy'],
+    commands: ['proxy', 'show-uri'],
     explain:
       'The port of a second PgBouncer, which gives each client a session of its own on the primary. pgcm ' +
       'derives its configuration file session.ini from the template, and writes it beside ' +
@@ -325,7 +326,7 @@ export const options = {
   'pgbouncer-read-only-port': option({
     kind: integer(0, 65_535, 'PORT'),
     default: 0,
-    commands: ['proxy'],
+    commands: ['proxy', 'show-uri'],
     explain:
       'The port of a third PgBouncer, which spreads its clients over the healthy standbys. pgcm derives its ' +
       'configuration file read-only.ini from the template, and writes it beside pgbouncer-config-file. With ' +
@@ -1093,7 +1094,7 @@ export const options = {
   'dry-run': option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'adopt', 'init', 'join', 'leave'],
+    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup'],
     explain:
       'Prints what the command would do, but changes nothing. pgcm failover and pgcm adopt also run their ' +
       'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
@@ -1149,6 +1150,20 @@ export const options = {
       'connections with a replica URI fail by default. With replica-fallback = "primary", these ' +
       'connections go to the primary instead. The URI lists all members, and its parameter ' +
       'target_session_attrs tells libpq whether to choose the primary or a standby.',
+  }),
+  endpoint: option({
+    kind: choice('direct', 'pooled', 'session', 'read-only'),
+    default: 'direct',
+    commands: ['show-uri'],
+    explain:
+      'Where the URI leads. "direct" is PostgreSQL itself, without PgBouncer. The other values are the three ' +
+      'ways to connect through PgBouncer: see docs/connect.md.',
+  }),
+  'uri-host': option({
+    kind: text({ empty: 'refused' }, 'HOST'),
+    default: 'localhost',
+    commands: ['show-uri'],
+    explain: 'The host in a URI that leads to PgBouncer, for example the virtual address of the cluster.',
   }),
   'uri-user': option({
     kind: text({ empty: 'allowed' }),

@@ -28,6 +28,16 @@ export function connectionUri(view: RouteView, options: UriOptions): string {
   return `postgresql://${who}${hosts.join(',')}/${path}?target_session_attrs=${target}&connect_timeout=${CONNECT_TIMEOUT}`;
 }
 
+export interface EndpointUriOptions extends Pick<UriOptions, 'port' | 'user' | 'database'> {
+  readonly host: string;
+}
+
+/** A URI for one PgBouncer. */
+export function endpointUri({ host, port, user, database }: EndpointUriOptions): string {
+  const who = user === '' ? '' : `${encode(user)}@`;
+  return `postgresql://${who}${host.includes(':') ? `[${host}]` : encode(host)}:${port}/${encode(database)}`;
+}
+
 function hostsOf(view: RouteView, role: UriOptions['role']): readonly Address[] {
   const { host, members } = view;
   const rank = (member: ViewedMember): number => {

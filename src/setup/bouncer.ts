@@ -6,13 +6,14 @@ import { PgBouncer } from '../pgbouncer/console.js';
 import { packageFile } from '../util/package-root.js';
 import { newPassword } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
+import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
 import { reading, withEtcd } from './etcd.js';
+import { signLocalCertificate } from './identity.js';
 import type { InitOptions } from './init.js';
 import { places, ports } from './places.js';
 import { until } from './steps.js';
-import { groupReadable, type System } from './system.js';
+import { groupReadable, worldReadable, type System } from './system.js';
 
-const INI = `${places.bouncer}/pgbouncer.ini`;
 const USERS = `${places.bouncer}/userlist.txt`;
 const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
 
@@ -27,16 +28,22 @@ export async function bouncerPassword(system: System): Promise<string> {
   return password;
 }
 
-/** The PgBouncer of this host. */
-export async function localBouncer(system: System): Promise<PgBouncer> {
+/** The admin console of a PgBouncer of this host. */
+export async function localBouncer(system: System, port: number = ports.bouncer): Promise<PgBouncer> {
   return new PgBouncer({
-    ...{ socketDir: '/var/run/postgresql', port: ports.bouncer, user: 'pgbouncer' },
+    ...{ socketDir: '/var/run/postgresql', port, user: 'pgbouncer' },
     ...{ password: await bouncerPassword(system), database: 'pgbouncer', timeout: 5_000 },
   });
 }
 
+/** Returns the template that this build writes for a new host. @param port the port of PostgreSQL */
+export async function newTemplate(host: 'database' | 'app', port: number): Promise<string> {
+  const example = await readFile(packageFile('templates', 'pgbouncer.ini.template'), 'utf8');
+  return bouncerTemplate(example, host, port);
+}
+
 /**
- * Starts `pgcm proxy`, and restarts PgBouncer with the configuration that the proxy writes. An existing
+ * Starts `pgcm proxy`, and the PgBouncer of each endpoint with the configuration that the proxy writes. An existing
  * pgbouncer.ini.template is not overwritten.
  * @param port the port of PostgreSQL
  */
@@ -46,24 +53,55 @@ export async function startBouncer(
   port: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const password = await bouncerPassword(system);
   await system.folder(places.bouncer, folder);
-  const example = await readFile(packageFile('templates', 'pgbouncer.ini.template'), 'utf8');
-  await system.create(`${INI}.template`, bouncerTemplate(example, host, port), file);
-  const bouncer = await localBouncer(system);
-  const isReady = (): Promise<boolean> => bouncer.databases(signal).then(() => true, () => false); // oxfmt-ignore
-  if (await isReady()) return system.enable('pgcm-proxy');
+  if (host === 'app') await signLocalCertificate(system, signal);
+  await system.create(places.bouncerTemplate, await newTemplate(host, port), file);
+  await installDropIn(system);
+  if (await pooledAnswers(system, signal)) await system.enable('pgcm-proxy');
+  else await takeOverPooled(system, signal);
+  for (const endpoint of await configuredEndpoints(signal)) await startEndpoint(system, endpoint, signal);
+}
 
-  // Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet.
-  // Move that configuration aside, and let the proxy write a new one.
-  if ((await system.read(INI)) !== undefined) await rename(INI, `${INI}.before-pgcm`);
-  await system.write(USERS, `"pgbouncer" "${password}"\n`, file);
+/** Gives Debian's pgbouncer.service enough open files, from its next start on. */
+export async function installDropIn(system: System): Promise<void> {
+  const settings = await readFile(packageFile('systemd', 'pgbouncer.conf'), 'utf8');
+  await system.write(places.bouncerDropIn, settings, worldReadable);
+  await system.run('systemctl', ['daemon-reload']);
+}
+
+/**
+ * Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet. Moves that
+ * configuration aside, and lets the proxy write a new one.
+ */
+async function takeOverPooled(system: System, signal: AbortSignal): Promise<void> {
+  const { ini, unit } = pooledEndpoint;
+  if ((await system.read(ini)) !== undefined) await rename(ini, `${ini}.before-pgcm`);
+  await system.write(USERS, `"pgbouncer" "${await bouncerPassword(system)}"\n`, file);
   await system.enable('pgcm-proxy');
-  const isWritten = async (): Promise<boolean> => (await system.read(INI)) !== undefined;
-  await until('waiting for the configuration of PgBouncer', 30_000, isWritten, PROXY_ADVICE, signal);
-  await system.run('systemctl', ['enable', '--quiet', 'pgbouncer']);
-  await system.run('systemctl', ['restart', 'pgbouncer']);
-  await until('starting PgBouncer', 30_000, isReady, 'Look at its log: journalctl --unit pgbouncer', signal);
+  await untilWritten(system, pooledEndpoint, signal);
+  await system.run('systemctl', ['enable', '--quiet', unit]);
+  await system.run('systemctl', ['restart', unit]);
+  const advice = 'Look at its log: journalctl --unit pgbouncer';
+  await until('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
+}
+
+/** Starts the PgBouncer of an extra endpoint, now and at every boot. The proxy must be running. */
+export async function startEndpoint(
+  system: System,
+  endpoint: LocalEndpoint,
+  signal: AbortSignal,
+): Promise<void> {
+  await untilWritten(system, endpoint, signal);
+  await system.enable(endpoint.unit);
+}
+
+async function pooledAnswers(system: System, signal: AbortSignal): Promise<boolean> {
+  return (await localBouncer(system)).databases(signal).then(() => true, () => false); // oxfmt-ignore
+}
+
+function untilWritten(system: System, { ini }: LocalEndpoint, signal: AbortSignal): Promise<void> {
+  const isWritten = async (): Promise<boolean> => (await system.read(ini)) !== undefined;
+  return until(`waiting until pgcm proxy has written ${ini}`, 30_000, isWritten, PROXY_ADVICE, signal);
 }
 
 /**

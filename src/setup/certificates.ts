@@ -51,6 +51,13 @@ export async function newAuthority(signal: AbortSignal): Promise<Authority> {
   return { cert, key };
 }
 
+/** Creates a self-signed server certificate for `localhost`. Clients may pin it, so it lasts as long as a CA. */
+export function selfSigned(key: string, signal: AbortSignal): Promise<string> {
+  const extensions = 'extendedKeyUsage=serverAuth\nsubjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1\n';
+  const subject = ['-subj', '/CN=localhost', '-days', String(AUTHORITY_DAYS)];
+  return openssl({ 'own.key': key, extensions }, ['-key', 'own.key', ...subject], signal);
+}
+
 /** Issues a certificate for a host. `publicKey` is that host's public key in PEM format. */
 export async function sign(
   { cert, key }: Authority,

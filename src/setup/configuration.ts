@@ -1,6 +1,7 @@
 import { declaration, type OptionName } from '../config/options.js';
 import { DATABASE_HOST } from './certificates.js';
 import type { Place } from './cluster-secrets.js';
+import { endpointSettings } from './endpoints.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
 
@@ -28,6 +29,7 @@ const proxy = (port: number): Settings => ({
   'probe-port': port,
   'pgbouncer-password-file': places.bouncerPassword,
   'pgbouncer-users-file': `${places.bouncer}/userlist.txt`,
+  ...endpointSettings,
   'probe-user': 'pgcm_proxy',
   'probe-password-file': places.proxyPassword,
   'postgres-tls': 'verify-ca',
@@ -73,7 +75,7 @@ export function withEndpoints(config: string, endpoints: readonly string[]): str
   return config.replace(/^etcd-endpoints = \[.*\]$/m, toToml({ 'etcd-endpoints': endpoints }, '').trim());
 }
 
-function toToml(settings: Settings, header = HEADER): string {
+export function toToml(settings: Settings, header = HEADER): string {
   const lines = Object.entries(settings).map(([name, value]) => {
     const { kind } = declaration(name as OptionName);
     const reading = kind.readToml(value);
@@ -146,7 +148,7 @@ export function bouncerTemplate(example: string, host: 'database' | 'app', port:
     [/ port=5432 dbname=app$/m, ` port=${port} dbname=app`],
     [/^listen_addr = .*$/m, `listen_addr = ${host === 'app' ? 'localhost' : '*'}`],
     [/^server_tls_sslmode = .*$/m, 'server_tls_sslmode = verify-full'],
-    [/^;server_tls_ca_file = .*$/m, `server_tls_ca_file = ${places.ca}${host === 'app' ? '' : clientTls}`],
+    [/^;server_tls_ca_file = .*$/m, `server_tls_ca_file = ${places.ca}${clientTls(host)}`],
   ];
   return changes.reduce((text, [from, to]) => {
     if (!from.test(text)) throw new Error(`the template for PgBouncer has no line ${from.source}`);
@@ -154,10 +156,10 @@ export function bouncerTemplate(example: string, host: 'database' | 'app', port:
   }, example);
 }
 
-const clientTls = `
+const clientTls = (host: 'database' | 'app'): string => `
 
 ; TLS for clients that ask for it.
 client_tls_sslmode = allow
 client_tls_ca_file = ${places.ca}
-client_tls_cert_file = ${places.postgresCert}
-client_tls_key_file = ${places.postgresKey}`;
+client_tls_cert_file = ${host === 'app' ? places.localCert : places.postgresCert}
+client_tls_key_file = ${host === 'app' ? places.localKey : places.postgresKey}`;

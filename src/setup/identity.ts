@@ -5,6 +5,7 @@ import {
   isRenewalDue,
   newKey,
   publicKeyOf,
+  selfSigned,
   sign,
   type Authority,
   type Subject,
@@ -69,6 +70,19 @@ export async function signOwnCertificate(
   // Write `postgresCert` last, because this function returns early once that file is up to date. With this order, an
   // interrupted run does no harm: the next run writes all files again.
   await system.write(places.postgresCert, cert, worldReadable);
+  return true;
+}
+
+/**
+ * Creates the certificate for the clients of PgBouncer on an application host, unless a valid one exists.
+ * @returns whether a new certificate was created
+ */
+export async function signLocalCertificate(system: System, signal: AbortSignal): Promise<boolean> {
+  const [cert, knownKey] = [await system.read(places.localCert), await system.read(places.localKey)];
+  if (cert !== undefined && knownKey !== undefined && !isRenewalDue(cert, Date.now())) return false;
+  const key = knownKey ?? newKey();
+  await system.write(places.localKey, key, onlyPostgres);
+  await system.write(places.localCert, await selfSigned(key, signal), worldReadable);
   return true;
 }
 

@@ -6,6 +6,7 @@ import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { keys } from '../etcd/stores/keys.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed } from './app-names.js';
+import { extraEndpoints } from './endpoints.js';
 import { reading } from './etcd.js';
 import { places } from './places.js';
 import { hostStore, readRoster, type EtcdAccess } from './roster.js';
@@ -78,7 +79,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     what: 'stop PgBouncer and pgcm proxy',
     run: async () => {
       await giveUpVip(system);
-      await off('pgcm-proxy', 'pgbouncer', 'pgcm-renew.timer');
+      await off('pgcm-proxy', 'pgbouncer', ...extraEndpoints.map(({ unit }) => unit), 'pgcm-renew.timer');
     },
   };
   const remove: Step = {

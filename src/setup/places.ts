@@ -16,6 +16,12 @@ export const places = {
    */
   postgresCert: `${folder}/tls/postgres.crt`,
   postgresKey: `${folder}/tls/postgres.key`,
+  /**
+   * The self-signed certificate that PgBouncer shows to the clients on an application host. host.crt cannot do this: the
+   * cluster's CA must vouch for no server except the database hosts.
+   */
+  localCert: `${folder}/tls/localhost.crt`,
+  localKey: `${folder}/tls/localhost.key`,
   /** PostgreSQL settings for this host only. The main postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
   /** The password of the role `replicator`. Standbys use this role to connect to the primary. */
@@ -32,11 +38,16 @@ export const places = {
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
   bouncer: '/etc/pgbouncer',
+  bouncerTemplate: '/etc/pgbouncer/pgbouncer.ini.template',
+  /** The number makes systemd read this drop-in before those of the administrator, so that theirs win. */
+  bouncerDropIn: '/etc/systemd/system/pgbouncer.service.d/10-pgcm.conf',
 } as const;
 
 /** The TCP ports that must be reachable from other hosts. */
 export const ports = {
   bouncer: 6432,
+  sessionBouncer: 6433,
+  readOnlyBouncer: 6434,
   etcdClients: 2379,
   etcdMembers: 2380,
   api: 8080,

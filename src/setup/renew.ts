@@ -7,9 +7,10 @@ import { localBouncer } from './bouncer.js';
 import { isRenewalDue, publicKeyOf } from './certificates.js';
 import { readSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { withEndpoints } from './configuration.js';
+import { configuredEndpoints } from './endpoints.js';
 import { reading } from './etcd.js';
 import type { Host } from './host.js';
-import { ownKey, readAuthority, signOwnCertificate } from './identity.js';
+import { ownKey, readAuthority, signLocalCertificate, signOwnCertificate } from './identity.js';
 import { ask } from './join-client.js';
 import { renewAnswer } from './join-protocol.js';
 import { leaveSteps, wasRemoved } from './leave.js';
@@ -73,6 +74,11 @@ export async function renewCertificate(given: Renewal): Promise<void> {
     await system.write(places.reloadPending, '', worldReadable);
     say('this host has a new certificate, which is valid for a year');
   }
+  const hasLocalKey = (await system.read(places.localKey)) !== undefined;
+  if (hasLocalKey && (await signLocalCertificate(system, signal))) {
+    await system.write(places.reloadPending, '', worldReadable);
+    say(`PgBouncer has a new certificate for its clients: ${places.localCert}`);
+  }
   // The file `places.reloadPending` means that the new certificate has not been loaded yet. If a reload below fails,
   // the file stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
@@ -82,6 +88,10 @@ export async function renewCertificate(given: Renewal): Promise<void> {
     await sql(system, place.port, 'SELECT pg_reload_conf()');
   }
   await (await localBouncer(system)).reload(signal);
+  for (const { unit, port } of await configuredEndpoints(signal)) {
+    // A stopped PgBouncer loads the certificate when it starts.
+    if (await system.isActive(unit)) await (await localBouncer(system, port)).reload(signal);
+  }
   await system.run('rm', ['-f', places.reloadPending]);
 }
 

@@ -75,15 +75,15 @@ export class System {
    * link: another user may own the folder, and could point a link at one of root's files.
    * @returns whether the content has changed
    */
-  async write(path: string, content: string, access: Access): Promise<boolean> {
-    if ((await this.read(path)) === content) {
+  async write(path: string, content: string | Buffer, access: Access): Promise<boolean> {
+    if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
       if (!(await isLink(path))) await this.#setAccess(path, access);
       return false;
     }
     const temporary = `${path}.pgcm-new`;
     await mkdir(dirname(path), { recursive: true });
     await rm(temporary, { force: true });
-    await writeFile(temporary, content, { mode: 0o600, flag: 'wx' });
+    await writeFile(temporary, content, { mode: 0o600, flag: 'wx', flush: true });
     await this.#setAccess(temporary, access);
     await rename(temporary, path);
     return true;
@@ -106,6 +106,10 @@ export class System {
     }
     const [user = '', group = ''] = owner.split(':');
     await this.run('install', ['-d', '-o', user, '-g', group, '-m', mode.toString(8), path]);
+  }
+
+  isActive(unit: string): Promise<boolean> {
+    return this.succeeds('systemctl', ['is-active', '--quiet', unit]);
   }
 
   /** Starts these units now and at every boot. */

@@ -67,14 +67,18 @@ describe('the installation that the README describes', () => {
     const [init, ...joins] = commands;
     assert.ok(init);
     const long = { timeoutMs: 300_000 };
-    const tokens = tokensIn(await hosts.check(init.host, init.command, long));
+    const said = await hosts.check(init.host, init.command, long);
+    const tokens = tokensIn(said);
     const misuse = await hosts.run('app1', `pgcm join pg01 --token ${tokens.app}`);
     assert.match(misuse.stderr, /this token is only for application hosts/);
     const tokenFor = (host: ReadmeHost): string => (host === 'app1' ? tokens.app : tokens.database);
     // All other hosts can join at the same time.
-    await Promise.all(
+    const joined = await Promise.all(
       joins.map(({ host, command }) => hosts.check(host, command.replace('…', tokenFor(host)), long)),
     );
+    for (const output of [said, ...joined]) {
+      assert.match(output, /pooled .*:6432\/app .*\n.*session .*:6433\/app .*\n.*read-only .*:6434\/app /);
+    }
     await isWell('pg01');
     await isWell('app1');
     for (const name of names) assert.match(await status('pg01'), new RegExp(`^${name} +${name} `, 'm'));
@@ -287,6 +291,9 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     // password.
     const create = `create role app login password 'secret'; create table ours (id int); insert into ours values (7)`;
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${create}"`);
+    const md5 = `set password_encryption = md5; create role renewed login password 'old'; create role legacy login password 'old'`;
+    await hosts.check('pg01', `${asPostgres} psql -Xqc "${md5}"`);
+    await hosts.check('pg01', `sed -i '$a host all legacy samenet md5' /etc/postgresql/*/main/pg_hba.conf`);
     const data = (await hosts.check('pg01', `${asPostgres} psql -XAtqc 'show data_directory'`)).trim();
     await hosts.check('pg01', 'apt-get install --yes ./pgcm.deb', long);
     await hosts.up('pg02', readmeHosts.pg02, 'pg01');
@@ -303,8 +310,9 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     const [, remedy = ''] = /restart PostgreSQL, run: (.+)/.exec(refused.stderr) ?? [];
     await hosts.check('pg01', `cd / && ${remedy}`);
     const postmaster = await hosts.check('pg01', `head -n 1 ${data}/postmaster.pid`);
-    await hosts.check('pg01', init, long);
+    const said = await hosts.check('pg01', init, long);
     assert.equal(await hosts.check('pg01', `head -n 1 ${data}/postmaster.pid`), postmaster);
+    await checkMd5Advice(hosts, said);
 
     const joining = (await hosts.check('pg01', 'pgcm token')).trim();
     const without = await hosts.run('pg02', joining);
@@ -323,6 +331,29 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     await hosts.end();
   }
 });
+
+/** Follows the advice of `pgcm init` for the role `renewed`, and that of docs/security.md for the role `legacy`. */
+async function checkMd5Advice(hosts: Hosts, said: string): Promise<void> {
+  assert.match(said, /md5 passwords, and cannot log in through PgBouncer: legacy, renewed$/m);
+  const logsIn = (role: string): Promise<void> => {
+    const login = `PGPASSWORD=old psql -Xc 'select 1' 'host=localhost port=6432 dbname=postgres user=${role}'`;
+    const works = async (): Promise<boolean> => (await hosts.run('pg01', login)).status === 0;
+    return eventually(works, { limit: 30_000, every: 500, what: `${role} can log in` });
+  };
+  const [command = ''] = /runuser .*password ROLE'/.exec(said) ?? [];
+  await hosts.check('pg01', `cd / && ${command.replace('ROLE', 'renewed')}`, { input: 'old\nold\n' });
+  await logsIn('renewed');
+  await hosts.check('pg01', 'bash -es', { input: allowMd5 });
+  await logsIn('legacy');
+  await logsIn('renewed');
+}
+
+const allowMd5 = `cd /
+sed -i 's/^auth_type = .*/auth_type = md5/' /etc/pgbouncer/pgbouncer.ini.template
+systemctl restart pgcm-proxy
+runuser -u postgres -- psql -Xc '\\sf pgcm.clients' |
+  sed "s/rolpassword LIKE '[^']*'/(& OR rolname = 'legacy')/" | runuser -u postgres -- psql -Xq -v ON_ERROR_STOP=1
+`;
 
 /** Makes Debian's default etcd service reachable from other hosts. */
 const ownEtcd = `

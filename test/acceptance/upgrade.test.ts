@@ -8,6 +8,7 @@ import {
   debianPackage,
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
+import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
@@ -19,6 +20,7 @@ import {
   untilWell,
   Writers,
 } from './installed-cluster.js';
+import { bouncerPids, checkEndpoints, checkSlowReader } from './installed-endpoints.js';
 import { releasedPackage } from './released-package.js';
 
 export const onlyInFullRun = 'it builds the package of a release, which needs micromamba and the git history';
@@ -113,6 +115,76 @@ describe('an upgrade from the released package, host by host, while clients writ
     await switchOverUnderLoad(last);
   });
 
+  const template = '/etc/pgbouncer/pgbouncer.ini.template';
+  const files = `${template} /etc/pgcm/config.toml`;
+  const sums = (host: ReadmeHost): Promise<string> => cluster().check(host, `sha256sum ${files}`);
+
+  /** Runs the command, checks what holds on every host, and returns its output. */
+  async function updateSetup(host: ReadmeHost): Promise<string> {
+    await untilWell(cluster(), host);
+    const [before, [pooled]] = [await sums(host), await bouncerPids(cluster(), host)];
+    assert.match(
+      await cluster().check(host, 'pgcm update-setup --dry-run'),
+      /added pgbouncer-session-port = 6433/,
+    );
+    assert.equal(await sums(host), before);
+    const said = await cluster().check(host, 'pgcm update-setup');
+    const copies = await cluster().check(host, `sha256sum ${files.replace(/\S+/g, '$&.before-update')}`);
+    assert.equal(copies.replaceAll('.before-update', ''), before);
+    await checkEndpoints(cluster(), host);
+    const [after, pids] = [await sums(host), await bouncerPids(cluster(), host)];
+    assert.equal(pids[0], pooled);
+    assert.doesNotMatch(await cluster().check(host, 'pgcm update-setup'), /^ {2}change |restart pgcm/m);
+    assert.deepEqual([await sums(host), await bouncerPids(cluster(), host)], [after, pids]);
+    return said;
+  }
+
+  it('update-setup gives a host the new endpoints and defaults, without a restart of its PgBouncer', async () => {
+    // These are the very templates that the command takes for unchanged.
+    for (const [host, kind] of [
+      ['pg01', 'database'],
+      ['app1', 'app'],
+    ] as const) {
+      // oxfmt-ignore
+      assert.ok((await releasedTemplates(kind, 5432)).includes(await cluster().check(host, `cat ${template}`)));
+      assert.match(
+        await updateSetup(host),
+        /change {2}max_client_conn = 10000 \(was: max_client_conn = 1000\)/,
+      );
+    }
+    await checkSlowReader(cluster(), 'app1');
+    await switchOverUnderLoad('pg02');
+  });
+
+  it("update-setup keeps the site's changes, in files from a Windows editor", async () => {
+    const edits = `sed -i 's/^max_client_conn.*/max_client_conn = 700/; s/^default_pool_size.*/; caf\\xe9\\ndefault_pool_size = 9/' ${template}
+      sed -i 's/$/\\r/' ${files} && sed -i '1s/^/\\xef\\xbb\\xbf/' /etc/pgcm/config.toml`;
+    await cluster().check('pg02', edits);
+    assert.match(await updateSetup('pg02'), /keep +max_client_conn = 700: this is your own value/);
+    const own = `grep -acP '^(max_client_conn = 700|default_pool_size = 9|; caf\\xe9)\\r$' ${template}`;
+    assert.equal(await cluster().check('pg02', `LC_ALL=C ${own}`), '3\n');
+    assert.equal((await cluster().run('pg02', `grep -ahv $'\\r$' ${files}`)).stdout, '');
+  });
+
+  it('update-setup leaves out what would not work on a host, and says why', async () => {
+    const dropIn = '/etc/systemd/system/pgbouncer.service.d/ours.conf';
+    const listener = `/usr/lib/pgcm/bin/node -e 'net.createServer().listen(6434, "127.0.0.1")'`;
+    await cluster().check('pg03', 'bash -es', {
+      input: `printf '[Service]\\nLimitNOFILE=4096\\n' | install -D -m 644 /dev/stdin ${dropIn}
+        systemctl daemon-reload
+        systemd-run --unit other ${listener}
+        until ss -Hlt 'sport = :6434' | grep -q .; do sleep 0.1; done
+        sed -i '1s/^/\\xef\\xbb\\xbf/' ${template}`,
+    });
+    const said = await cluster().check('pg03', 'pgcm update-setup');
+    assert.match(said, /keep +max_client_conn = 1000: PgBouncer may open only 4096 files/);
+    assert.match(said, /read-only endpoint stays off: another program listens on port 6434/);
+    await cluster().check('pg03', `rm ${dropIn} && systemctl daemon-reload && systemctl stop other`);
+    assert.match(await cluster().check('pg03', 'pgcm update-setup'), /change {2}max_client_conn = 10000/);
+    await checkEndpoints(cluster(), 'pg03');
+    await switchOverUnderLoad('pg03');
+  });
+
   it('no client has seen an error, and no row is lost', async () => {
     await writers.stopAndCheck();
     assert.equal(await sql(cluster(), 'app1', checksum), kept);
@@ -129,6 +201,7 @@ describe('an upgrade from the released package, host by host, while clients writ
     await eventually(isReplaced, { limit: 60_000, every: 200, what: 'another member is the primary' });
     await cluster().start(lost);
     await untilWell(cluster(), lost);
+    await checkEndpoints(cluster(), lost);
     assert.equal(await sql(cluster(), 'app1', checksum), kept);
   });
 });

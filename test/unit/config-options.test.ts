@@ -161,6 +161,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'max-replica-lag': '32MB',
   'replica-fallback': 'primary',
   role: 'replica',
+  endpoint: 'session',
+  'uri-host': 'db.example.org',
   'uri-user': 'reader',
   'uri-dbname': 'app',
   'uri-port': '5433',

@@ -26,6 +26,7 @@ describe('the roles in etcd', () => {
       'leave',
       'remove',
       'renew',
+      'update-setup',
       'join-service',
       'vip',
     ];

@@ -76,7 +76,9 @@ describe('the files that pgcm init and pgcm join write', () => {
       };
       assert.equal((await PgBouncerIni.open(options, signal)).follows, 'all');
       assert.match(template, /^server_tls_sslmode = verify-full$/m);
-      assert.equal(/^client_tls_sslmode/m.test(template), kind === 'database');
+      assert.match(template, /^client_tls_sslmode = allow$/m);
+      const [, certificate] = /^client_tls_cert_file = (.*)$/m.exec(template) ?? [];
+      assert.equal(certificate, `/etc/pgcm/tls/${kind === 'app' ? 'localhost' : 'postgres'}.crt`);
     });
   }
 });

@@ -9,7 +9,7 @@ function hostWith(stored: object): Parameters<typeof writeSecrets>[0] & { stored
     stored: () => JSON.parse(text) as unknown,
     read: () => Promise.resolve(text),
     write: (_path, content) => {
-      text = content;
+      text = String(content);
       return Promise.resolve(true);
     },
   };

@@ -1,0 +1,120 @@
+import { stat } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { describeError, hasCode } from '../../domain/errors.js';
+import { ConsoleClient, type Row } from '../../pgbouncer/console-connection.js';
+import { ifExists } from '../../util/if-exists.js';
+import { installDropIn, startEndpoint } from '../bouncer.js';
+import { pooledEndpoint } from '../endpoints.js';
+import { signLocalCertificate } from '../identity.js';
+import { places } from '../places.js';
+import { until, type Step } from '../steps.js';
+import type { System } from '../system.js';
+import type { FileUpdate, Plan } from './plan.js';
+import { clearUserTimeout, mainPid, raiseFileLimit } from './running-bouncer.js';
+import { replaceSiteFile } from './site-file.js';
+import { parseTemplate } from './template-entries.js';
+
+export interface Update {
+  readonly plan: Plan;
+  readonly system: System;
+  /** Receives what the administrator should read after the last step. */
+  readonly note: (text: string) => void;
+  readonly signal: AbortSignal;
+}
+
+const isChanged = ({ file, text }: FileUpdate): boolean => text !== file.text;
+
+/** The steps of `pgcm update-setup`. None of them restarts a PgBouncer that runs. */
+export async function updateSteps(given: Update): Promise<readonly Step[]> {
+  const { plan, system, note, signal } = given;
+  const certificate: Step = {
+    what: `make sure that PgBouncer has a certificate for its clients: ${places.localCert}`,
+    run: async () => {
+      await signLocalCertificate(system, signal);
+    },
+  };
+  // This comes before the template, which admits more clients.
+  const limit: Step = {
+    what: 'let PgBouncer open enough files, without a restart',
+    run: async () => {
+      await installDropIn(system);
+      const pid = await mainPid(system, pooledEndpoint.unit);
+      if (pid !== undefined) await raiseFileLimit(system, pid);
+    },
+  };
+  const write = ({ file, text }: FileUpdate): Step => ({
+    what: `update ${file.path}, and keep a copy`,
+    run: async () => note(`The old ${file.path} is in ${await replaceSiteFile(system, file, text)}`),
+  });
+  const restart: Step = {
+    what: 'restart pgcm proxy, which clients do not notice',
+    run: async () => {
+      await system.run('systemctl', ['restart', 'pgcm-proxy']);
+    },
+  };
+  const files = [plan.template, plan.config].filter(isChanged);
+  return [
+    ...(plan.host === 'app' ? [certificate] : []),
+    limit,
+    ...files.map(write),
+    ...(files.length > 0 || (await isProxyBehind(given)) ? [restart] : []),
+    ...plan.endpoints.map((endpoint) => ({
+      what: `make sure that the ${endpoint.name} endpoint runs on port ${endpoint.port}`,
+      run: () => startEndpoint(system, endpoint, signal),
+    })),
+    { what: 'check that the pooled PgBouncer uses its settings', run: () => settle(given) },
+  ];
+}
+
+/** Whether the proxy has yet to use the files, because an earlier run was interrupted or the site has edited them. */
+async function isProxyBehind({ plan, system }: Update): Promise<boolean> {
+  for (const { unit } of plan.endpoints) if (!(await system.isActive(unit))) return true;
+  const changedAt = async (path: string): Promise<number> => (await ifExists(stat(path)))?.mtimeMs ?? 0;
+  return (
+    (await changedAt(plan.template.file.path)) > (await changedAt(plan.options['pgbouncer-config-file']))
+  );
+}
+
+/** Waits until the pooled PgBouncer has reloaded, and deals with the settings that a reload does not apply. */
+async function settle({ plan: { options, template }, system, note, signal }: Update): Promise<void> {
+  const pid = await mainPid(system, pooledEndpoint.unit);
+  if (pid === undefined) {
+    note(`pgbouncer.service does not run on ${hostname()}. To start it: systemctl start pgbouncer`);
+    return;
+  }
+  const admin = new ConsoleClient({
+    ...{ socketDir: options['pgbouncer-socket-dir'][0] ?? '', port: options['pgbouncer-port'][0] ?? 0 },
+    ...{ user: options['pgbouncer-user'], password: options['pgbouncer-password'] },
+    ...{ database: options['pgbouncer-database'], timeout: options['pgbouncer-timeout'] },
+  });
+  const [before, after] = [numbersIn(template.file.text), numbersIn(template.text)];
+  const isPending = ({ key, value, default: fallback }: Row): boolean =>
+    before.get(key) !== after.get(key) && Number(value) !== (after.get(key) ?? Number(fallback));
+  let rows: readonly Row[] = [];
+  const hasReloaded = async (): Promise<boolean> => {
+    rows = await admin.ask('SHOW CONFIG', signal);
+    return !rows.some((row) => isPending(row) && row['changeable'] === 'yes');
+  };
+  const advice = 'Look at the logs: journalctl --unit pgcm-proxy --unit pgbouncer';
+  await until(`waiting until PgBouncer on ${hostname()} has reloaded`, 30_000, hasReloaded, advice, signal);
+  const later = 'at the next restart of pgbouncer.service, which disconnects its clients';
+  for (const { key } of rows.filter(isPending)) note(`The new ${String(key)} takes effect ${later}`);
+  if (!rows.some(({ key, value }) => key === 'tcp_user_timeout' && Number(value) === 0)) return;
+  await clearUserTimeout(system, pid).catch((error: unknown) => {
+    if (!hasCode(error, 'unavailable')) throw error;
+    note(
+      `If PgBouncer was started with tcp_user_timeout, that setting ends only ${later} (${describeError(error)})`,
+    );
+  });
+}
+
+/** The settings of a template that have a number as their value. */
+function numbersIn(template: string): ReadonlyMap<unknown, number> {
+  const settings = parseTemplate(template).entries.filter(({ section }) => section === 'pgbouncer');
+  return new Map(
+    settings.flatMap(({ text }) => {
+      const [, key, value] = /^(\w+) = ([\d.]+)$/.exec(text) ?? [];
+      return key === undefined ? [] : [[key, Number(value)]];
+    }),
+  );
+}

@@ -120,7 +120,7 @@ describe('the virtual address', () => {
     const siteState = 'cat /etc/keepalived/keepalived.conf /run/keepalived.pid';
     const siteBefore = await hosts.check('pg01', siteState);
 
-    const tokens = tokensIn(await hosts.check('pg01', `pgcm init --vip ${vip}`, long));
+    const tokens = tokensIn(await hosts.check('pg01', `pgcm init --vip ${vip} --member-address 10.0.0.1`, long));
     await hosts.check('app1', `pgcm join pg01 --app --token ${tokens.app}`, long);
     await hosts.check('app1', `psql -Xc 'create table seen ()' '${connection(vip)}'`);
     await undisturbed(async () => {
@@ -142,7 +142,7 @@ describe('the virtual address', () => {
 
   it('stays in a switchover, in a restart or upgrade of pgcm, and in a second pgcm init', async () => {
     await undisturbed(async () => {
-      await hosts.check('pg01', `pgcm init --vip ${vip}`, long);
+      await hosts.check('pg01', `pgcm init --vip ${vip} --member-address 10.0.0.1`, long);
       await switchOver(hosts, 'pg02');
       await hosts.check('pg01', 'systemctl stop pgcm-supervise pgcm-proxy pgcm-etcd');
       await delay(2 * TAKEOVER);

@@ -14,11 +14,13 @@ after(() => rmSync(folder, { recursive: true }));
 async function verify(name: string, change: (unit: string) => string = (unit) => unit): Promise<string> {
   const unit = readFileSync(packageFile('systemd', name), 'utf8');
   const file = join(folder, name);
-  // systemd checks whether the program in ExecStart exists. pgcm is not installed here, so use /bin/true instead.
-  writeFileSync(file, change(unit).replace('/usr/bin/pgcm', '/bin/true'));
+  // systemd checks whether the program in ExecStart exists. It may not be installed here, so use /bin/true instead.
+  writeFileSync(file, change(unit).replaceAll(/\/usr\/(bin\/pgcm|sbin\/keepalived)/g, '/bin/true'));
   const { stdout, stderr } = await promisify(execFile)('systemd-analyze', ['verify', '--man=no', file], {
     timeout: 60_000,
   }).catch((error: unknown) => error as { stdout: string; stderr: string });
+  // systemd also reads the units in this folder that the next unit refers to.
+  rmSync(file);
   return stdout + stderr;
 }
 

@@ -86,6 +86,10 @@ function membersText({ members }: ClusterStatus): readonly string[] {
   );
 }
 
+function countWorking(bouncers: readonly { readonly error: string }[]): string {
+  return `${bouncers.filter(({ error }) => error === '').length} of ${bouncers.length}`;
+}
+
 function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly string[] {
   if (proxies === undefined) return ['Proxies  not known'];
   if (proxies.length + vanished.length === 0) return ['Proxies  none'];
@@ -95,7 +99,7 @@ function proxiesText({ proxies, vanished, route }: ClusterStatus): readonly stri
     proxy.route === undefined ? 'none' : `${proxy.route.address}${routeFreshness(proxy, route)}`,
     proxy.hold.kind === 'none' ? proxy.pause.kind : heldText[proxy.hold.kind],
     String(proxy.clientsWaiting),
-    `${proxy.bouncers.filter(({ error }) => error === '').length} of ${proxy.bouncers.length}`,
+    countWorking([...proxy.bouncers, ...(proxy.endpoints ?? [])]),
   ]);
   const gone = vanished.map(({ id, host }) => [id, host, 'gone', '-', '-', '-']);
   return columns(['PROXY', 'HOST', 'ROUTE', 'PAUSE', 'WAITING', 'BOUNCERS'], [...rows, ...gone]);

@@ -120,7 +120,9 @@ describe('the virtual address', () => {
     const siteState = 'cat /etc/keepalived/keepalived.conf /run/keepalived.pid';
     const siteBefore = await hosts.check('pg01', siteState);
 
-    const tokens = tokensIn(await hosts.check('pg01', `pgcm init --vip ${vip} --member-address 10.0.0.1`, long));
+    const tokens = tokensIn(
+      await hosts.check('pg01', `pgcm init --vip ${vip} --member-address 10.0.0.1`, long),
+    );
     await hosts.check('app1', `pgcm join pg01 --app --token ${tokens.app}`, long);
     await hosts.check('app1', `psql -Xc 'create table seen ()' '${connection(vip)}'`);
     await undisturbed(async () => {

@@ -20,7 +20,9 @@ export async function bootHosts(
   const commands = isInstalled ? installed : ['exec pg01    # a shell on this host'];
   console.log(['Try:', ...[...commands, 'down'].map(command)].join('\n'));
   if (!isInstalled) {
-    console.log('The pgcm package is at /root/pgcm.deb on each host. The README shows how to install it.');
+    console.log(
+      'Each host has /root/pgcm.deb and /root/pgbouncer.deb. The README shows how to install them.',
+    );
   }
 }
 

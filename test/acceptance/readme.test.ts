@@ -39,6 +39,13 @@ describe("the README's installation on Debian hosts", () => {
     for (const name of names) assert.match(status, new RegExp(`^${name} +${name} `, 'm'));
   });
 
+  it('ends with a PgBouncer that pools prepared statements, and uses the backport only on Debian 12', async () => {
+    const version = await hosts.check('app1', "dpkg-query --show --showformat '${Version}' pgbouncer");
+    await hosts.check('app1', `dpkg --compare-versions '${version}' ge 1.21`);
+    const isDebian12 = (await hosts.check('app1', 'cat /etc/debian_version')).startsWith('12.');
+    assert.equal(version.includes('~bpo12'), isDebian12, version);
+  });
+
   it('moves its primary while an application writes, without an error or a lost row', async () => {
     const writers = await Writers.start(hosts, ['app1']);
     await switchOver(hosts, 'pg01');

@@ -27,11 +27,13 @@ export class Archive {
     for (const name of ['lists/partial', 'archives/partial', 'empty']) {
       mkdirSync(join(folder, name), { recursive: true });
     }
+    // No package counts as installed. apt also puts dpkg's lock beside this file.
+    writeFileSync(join(folder, 'status'), '');
     // apt reads this file after the configuration of this machine, so settings such as proxies still apply.
     const settings = {
       'Dir::State': folder,
       'Dir::State::lists': join(folder, 'lists'),
-      'Dir::State::status': '/dev/null',
+      'Dir::State::status': join(folder, 'status'),
       'Dir::Cache': folder,
       'Dir::Cache::archives': join(folder, 'archives'),
       'Dir::Cache::pkgcache': 'pkgcache.bin',

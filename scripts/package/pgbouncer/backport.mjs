@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import {
   copyFileSync,
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -13,7 +14,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { homedir } from 'node:os';
+import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { giveToOwner, inRepository, withLock } from '../../lib/checkout.mjs';
 import { Problem } from '../../lib/problem.mjs';
@@ -24,10 +25,17 @@ import { Archive } from './archive.mjs';
 import { buildPackages, compile, librariesOf, unpackTools } from './compile.mjs';
 
 /** Part of the version, and so of the cache key. Increase it after a change that gives a different package. */
-const recipe = 1;
+const recipe = 2;
 
-/** Sorts before Debian 13's own version, so that an upgrade to Debian 13 replaces the backport. */
 const suffix = `~bpo12+${recipe}`;
+
+/**
+ * Turns 1.24.1-1+deb13u3 into 1.24.1-0+1+deb13u3~bpo12+2. That sorts before every revision of Debian 13's package, so a
+ * host with Debian 13 takes its own PgBouncer, even if its package lists are older than the backport.
+ */
+function backportVersion(version) {
+  return `${version.replace(/-(?!.*-)/, '-0+')}${suffix}`;
+}
 
 const program = 'usr/sbin/pgbouncer';
 
@@ -71,16 +79,20 @@ function chooseBuild(cache, looksForUpdate) {
 
 function buildNewest(cache) {
   mkdirSync(cache, { recursive: true });
-  const work = mkdtempSync(join(cache, 'building-'));
+  // The path of the cache may contain spaces, which PgBouncer's build cannot handle.
+  const work = mkdtempSync(join(tmpdir(), 'pgcm-pgbouncer-'));
   try {
     const debian13 = new Archive(join(work, 'trixie'), 'trixie', ownArchitecture);
     timed("looking for Debian 13's newest PgBouncer", () => debian13.update(['deb']));
     const version = debian13.newestVersion('pgbouncer');
-    const finished = join(cache, `${version}${suffix}`);
+    const finished = join(cache, backportVersion(version));
     if (existsSync(finished)) return finished;
     const result = timed(`PgBouncer ${version} for Debian 12`, () => build(debian13, version, work));
+    const copy = mkdtempSync(join(cache, 'unfinished-'));
+    cpSync(result, copy, { recursive: true });
     // Another checkout may have finished the same build in the meantime.
-    if (!existsSync(finished)) renameSync(result, finished);
+    if (existsSync(finished)) rmSync(copy, { recursive: true });
+    else renameSync(copy, finished);
     return finished;
   } finally {
     rmSync(work, { recursive: true, force: true });
@@ -122,7 +134,7 @@ function build(debian13, version, work) {
 }
 
 /** The control file of the backport, from the control files of Debian 13's and Debian 12's package. */
-export function backportControl(debian13, debian12) {
+function backportControl(debian13, debian12) {
   const dependencies = (text) => /^Depends: (.*)$/m.exec(text)[1].split(', ');
   const isLibrary = (name) => name.startsWith('lib');
   const depends = [
@@ -131,7 +143,7 @@ export function backportControl(debian13, debian12) {
   ];
   const [maintainer] = /^Maintainer: .*$/m.exec(readFileSync(inRepository('package/control'), 'utf8'));
   return debian13
-    .replace(/^Version: .*$/m, (line) => `${line}${suffix}`)
+    .replace(/^Version: (.*)$/m, (_line, version) => `Version: ${backportVersion(version)}`)
     .replace(/^Maintainer: .*$/m, (line) => `${maintainer}\nOriginal-${line}`)
     .replace(/^Depends: .*$/m, `Depends: ${depends.join(', ')}`);
 }

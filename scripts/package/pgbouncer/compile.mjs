@@ -1,8 +1,8 @@
 // Compiles PgBouncer with Debian 12's compiler and libraries. They are unpacked into a folder, so the result does not
 // depend on this machine, which needs no compiler of its own.
 import {
+  lstatSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
   readlinkSync,
   rmSync,
@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
+import { filesBelow } from '../../lib/checkout.mjs';
 import { Problem } from '../../lib/problem.mjs';
 import { architectures } from '../architectures.mjs';
 import { run } from '../run.mjs';
@@ -34,11 +35,9 @@ const flags = {
 export function unpackTools(debs, root, architecture) {
   const { triplet } = architectures[architecture];
   for (const deb of debs) run('dpkg-deb', ['--extract', deb, root]);
-  const libraries = join(root, 'usr/lib', triplet);
   // An absolute link would lead to the library of this machine.
-  for (const entry of readdirSync(libraries, { withFileTypes: true })) {
-    const link = join(libraries, entry.name);
-    const target = entry.isSymbolicLink() ? readlinkSync(link) : '';
+  for (const link of filesBelow(root).filter((file) => lstatSync(file).isSymbolicLink())) {
+    const target = readlinkSync(link);
     if (!target.startsWith('/')) continue;
     rmSync(link);
     symlinkSync(join(root, target), link);
@@ -60,7 +59,7 @@ export function unpackTools(debs, root, architecture) {
     ...flags,
     ...{ CC: 'gcc', LC_ALL: 'C', PATH: `${folder}:/usr/bin:/bin`, SYSROOT: root, TRIPLET: triplet },
     PKG_CONFIG_SYSROOT_DIR: root,
-    PKG_CONFIG_LIBDIR: join(libraries, 'pkgconfig'),
+    PKG_CONFIG_LIBDIR: join(root, 'usr/lib', triplet, 'pkgconfig'),
     // These variables would add the headers and libraries of this machine.
     ...{ CPATH: undefined, C_INCLUDE_PATH: undefined, LIBRARY_PATH: undefined, PKG_CONFIG_PATH: undefined },
   };

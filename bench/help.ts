@@ -14,6 +14,7 @@ Benchmarks
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
   start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
+  pooler      How much throughput does pgbench lose through the pooled and the session endpoint?
 
 What \`switchover\` and \`loss\` report
   Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert.
@@ -91,6 +92,15 @@ Options of \`idle\`
 Options of \`outage\` and \`start\`
   --runs N            number of runs (5)
   --seconds SECONDS   only with \`outage\`: how long etcd is down (10)
+
+Options of \`pooler\`
+  --runs N            number of runs for each workload and each way to connect (5)
+  --seconds SECONDS   length of one run (10)
+  --clients N         number of pgbench's connections (8)
+  The report contains:
+  tps                 transactions per second
+  percent_of_direct   tps, compared with the neighbouring run without PgBouncer
+  pgbouncer_cpu_us    PgBouncer's CPU time for one transaction, in microseconds
 
 Options of \`switchover\`, \`loss\` and \`idle\`
   --cluster KIND      the cluster manager: pacemaker, patroni or native (pacemaker; with --busy: native)

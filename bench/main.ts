@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- switchover|loss|peers|routes|idle|outage|start`. The last line on standard output is the report, a
- * JSON object.
+ * `npm run bench -- switchover|loss|peers|routes|idle|outage|start|pooler`. The last line on standard output is the
+ * report, a JSON object.
  */
 import { readOptions } from './arguments.js';
 import { help } from './help.js';
@@ -9,12 +9,13 @@ import { benchOutage } from './outage.js';
 import { etcdRoles } from './records.js';
 import { contenders } from './peers/contenders.js';
 import { benchPeers } from './peers/peers.js';
+import { benchPooler } from './pooler.js';
 import { benchRoutes } from './routes.js';
 import { oneOf, runProgram, UsageError, wholeNumber } from './program.js';
 import { benchStart } from './start.js';
 import { stopwatch } from './with-playground.js';
 
-const benchNames = ['switchover', 'loss', 'idle', 'peers', 'routes', 'outage', 'start'] as const;
+const benchNames = ['switchover', 'loss', 'idle', 'peers', 'routes', 'outage', 'start', 'pooler'] as const;
 
 const status = await runProgram('bench', async (signal) => {
   const { values, positionals } = readOptions(process.argv.slice(2));
@@ -37,6 +38,14 @@ const status = await runProgram('bench', async (signal) => {
   }
   if (bench === 'start') {
     console.log(JSON.stringify(await benchStart({ runs, release: values.release, print, signal })));
+    return 0;
+  }
+  if (bench === 'pooler') {
+    const seconds = wholeNumber('seconds', values.seconds ?? '10', 1);
+    const clients = wholeNumber('clients', values.clients ?? '8', 1);
+    console.log(
+      JSON.stringify(await benchPooler({ runs, seconds, clients, release: values.release, print, signal })),
+    );
     return 0;
   }
   if (bench === 'routes') {

@@ -52,6 +52,17 @@ const parts = {
             })
           : [],
     })),
+    ...(await otherReleases()).map((release) => ({
+      name: `drivers on ${release}`,
+      plan: ({ pattern, ...options }) =>
+        pattern === undefined
+          ? planTestFiles('acceptance', {
+              ...options,
+              pattern: /^drivers\./,
+              environment: { PGCM_RELEASE: release },
+            })
+          : [],
+    })),
     {
       name: 'switchover on trixie',
       plan: ({ pattern, ...options }) =>

@@ -1,0 +1,26 @@
+# ActiveRecord. Each round takes a connection from the pool, as a request does in Rails.
+require 'active_record'
+
+$stdout.sync = true
+ActiveRecord::Base.establish_connection(ENV.fetch('DATABASE_URL'))
+
+class Written < ActiveRecord::Base
+  self.table_name = 'written'
+end
+
+def work(worker)
+  (1..).each do |n|
+    begin
+      row = ActiveRecord::Base.connection_pool.with_connection do
+        Written.create!(client: 'activerecord', worker: worker, n: n)
+        Written.find_by!(client: 'activerecord', worker: worker, n: n)
+      end
+      print "ok #{worker} #{n} #{row.client}:#{row.n}\n"
+    rescue StandardError => error
+      print "error #{worker} #{n} #{error.class} #{error.message.inspect}\n"
+    end
+    sleep 0.1
+  end
+end
+
+[1, 2, 3].map { |worker| Thread.new { work(worker) } }.each(&:join)

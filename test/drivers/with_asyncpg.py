@@ -1,0 +1,31 @@
+"""asyncpg, with its pool."""
+
+import asyncio
+import itertools
+import os
+
+import asyncpg
+
+INSERT = "insert into written (client, worker, n) values ('asyncpg', $1, $2)"
+SELECT = "select client || ':' || n from written where client = 'asyncpg' and worker = $1 and n = $2"
+
+
+async def work(pool: asyncpg.Pool, worker: int) -> None:
+    for n in itertools.count(1):
+        try:
+            async with pool.acquire() as connection:
+                async with connection.transaction():
+                    await connection.execute(INSERT, worker, n)
+                result = await connection.fetchval(SELECT, worker, n)
+            print("ok", worker, n, result, flush=True)
+        except Exception as error:
+            print("error", worker, n, repr(error), flush=True)
+        await asyncio.sleep(0.1)
+
+
+async def main() -> None:
+    pool = await asyncpg.create_pool(os.environ["DATABASE_URL"])
+    await asyncio.gather(*(work(pool, worker) for worker in (1, 2, 3)))
+
+
+asyncio.run(main())

@@ -65,6 +65,7 @@ export const events = {
   pauseRequestVanished: 'pause_request.vanished',
   probeError: 'probe.error',
   probeRecovered: 'probe.recovered',
+  standbyProbe: 'standby.probe',
   socketsDestroyed: 'sockets.destroyed',
   holdBegin: 'hold.begin',
   holdEnd: 'hold.end',

@@ -31,8 +31,8 @@ export interface RouteView {
   readonly standbys: readonly ViewedMember[];
   /**
    * The members to which read-only clients may be sent. If no standby is healthy and the option replica-fallback is
-   * "primary", this list contains the primary. A standby that is about to be stopped or promoted is listed only if
-   * readers have nowhere else to go.
+   * "primary", this list contains the primary. A standby that is about to be stopped or promoted, or whose pgcm is
+   * down, is listed only if readers have nowhere else to go.
    */
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except the excluded members (see `refused`). */
@@ -83,13 +83,20 @@ export function routeView(
   const standbys = members.filter(({ role }) => role === 'standby');
   const healthy = standbys.filter((member) => member.healthy);
   const primary = members.find(({ role }) => role === 'primary') ?? unnamedPrimary(host);
-  const draining = new Set(topology?.members.filter((one) => one.draining === true).map(({ name }) => name));
-  const staying = healthy.filter(({ name }) => !draining.has(name));
+  const where = (holds: (member: PublishedMember) => boolean): readonly ViewedMember[] =>
+    members.filter(({ name }) => topology?.members.some((one) => one.name === name && holds(one)));
+  const draining = where((member) => member.draining === true);
+  const choices = [
+    healthy.filter((member) => !draining.includes(member)),
+    fallback === 'primary' ? [primary] : [],
+    healthy,
+    where(streamsWithoutPgcm).filter((member) => member !== primary),
+  ];
   return {
     host,
     sync: healthy.find(({ syncState }) => syncState === 'sync'),
     standbys,
-    replicas: staying.length > 0 ? staying : fallback === 'primary' ? [primary] : healthy,
+    replicas: choices.find(({ length }) => length > 0) ?? [],
     members,
     cluster: topology && {
       systemIdentifier: topology.systemIdentifier,
@@ -98,6 +105,11 @@ export function routeView(
     },
     refused,
   };
+}
+
+/** True while pgcm is being restarted on a standby: its role is unknown, but the primary still sends it all WAL. */
+function streamsWithoutPgcm({ role, up, lag }: PublishedMember): boolean {
+  return role === 'unknown' && !up && lag === 0;
 }
 
 /** @throws PgcmError with the code `bad-address` if the name or address is not safe to write to a configuration file */

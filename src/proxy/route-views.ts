@@ -23,6 +23,8 @@ export interface ReplicaRules {
  * healthy again only when its lag is at most half of max-replica-lag. This prevents flapping.
  */
 export class RouteViews {
+  /** The standbys that this host cannot reach, whatever the topology says. See StandbyWatch. */
+  readonly unreachable = new Set<Address>();
   readonly #topology: Latest<PublishedTopology | undefined>;
   readonly #rules: ReplicaRules;
   readonly #log: Log;
@@ -36,7 +38,7 @@ export class RouteViews {
   }
 
   of(host: Address): RouteView {
-    const topology = this.#topology.value;
+    const topology = this.#reachable(this.#topology.value);
     const { maxLag, fallback, allows } = this.#rules;
     if (topology !== undefined) this.#health = nextHealth(topology, this.#health, maxLag, monotonic());
     const view = routeView(host, topology, this.#health, fallback, allows);
@@ -45,6 +47,15 @@ export class RouteViews {
         this.#log.warn(events.badValue, { error }, 'pgcm leaves this member out of all config files');
     }
     return view;
+  }
+
+  #reachable(topology: PublishedTopology | undefined): PublishedTopology | undefined {
+    if (topology === undefined || this.unreachable.size === 0) return topology;
+    const unreachable: ReadonlySet<string> = this.unreachable;
+    const members = topology.members.map((member) =>
+      unreachable.has(member.address) ? { ...member, up: false, lag: undefined } : member,
+    );
+    return { ...topology, members };
   }
 }
 

@@ -8,6 +8,7 @@ import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed } from './app-names.js';
 import { extraEndpoints } from './endpoints.js';
 import { reading } from './etcd.js';
+import { untilReadersLeft } from './leave-readers.js';
 import { places } from './places.js';
 import { hostStore, readRoster, type EtcdAccess } from './roster.js';
 import { until, type Step } from './steps.js';
@@ -102,6 +103,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       what: 'stop PostgreSQL',
       run: async () => {
         await off('pgcm-supervise', 'pgcm-join.socket');
+        await untilReadersLeft(system, data, signal);
         const version = (await system.read(`${data}/PG_VERSION`))?.trim() ?? '';
         const control = (command: string): Promise<boolean> =>
           system.succeeds(`/usr/lib/postgresql/${version}/bin/pg_ctl`, [command, '-D', data], {

@@ -7,6 +7,8 @@ import { haveLeft, type Readers } from '../../src/domain/readers.js';
 import { nextHealth } from '../../src/domain/replica-health.js';
 import { routeView, type ReplicaFallback } from '../../src/domain/route-view.js';
 import { topology as stored } from '../../src/etcd/stores/topology-store.js';
+import { untilReadersLeft } from '../../src/setup/leave-readers.js';
+import type { System } from '../../src/setup/system.js';
 import { FakeLog } from '../fakes/log.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
@@ -100,6 +102,33 @@ describe('readers leave a standby before it is stopped or promoted', () => {
     const text = stored.stored({ ...whole, members });
     assert.deepEqual(text.match(/.{7}"draining"/g), ['"role":"draining"']);
     assert.deepEqual(stored.parse(Buffer.from(text), 'topology').members, members);
+  });
+
+  it('the last standby keeps its readers while its pgcm restarts, unless it stops streaming', () => {
+    const replicas = (lag: number | undefined): readonly string[] => {
+      const whole = topologyOf('pg01');
+      const [primary = assert.fail(), standby = assert.fail()] = whole.members;
+      const topology = {
+        ...whole,
+        members: [primary, { ...standby, role: 'unknown' as const, up: false, lag }],
+      };
+      const health = nextHealth(topology, new Map(), 1_000, 0);
+      return routeView(parseAddress(primary.address), topology, health, 'none').replicas.map(
+        ({ name }) => name,
+      );
+    };
+    assert.deepEqual([replicas(0), replicas(undefined)], [['pg02'], []]);
+  });
+
+  it('pgcm leave waits until the readers are gone', async () => {
+    const answers = ['2|700.5', '1|', '0|'];
+    const system = {
+      read: () => Promise.resolve('77\n/data\n1\n5433\n'),
+      run: (_: string, args: readonly string[]) =>
+        Promise.resolve(args.includes('5433') ? answers.shift() : 'NaN'),
+    } as unknown as System;
+    await untilReadersLeft(system, '/data', stop.signal);
+    assert.deepEqual(answers, []);
   });
 
   it('the proxies use a draining standby only if readers have nowhere else to go', () => {

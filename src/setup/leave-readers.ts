@@ -1,0 +1,27 @@
+import { haveLeft, READERS_QUERY } from '../domain/readers.js';
+import type { Milliseconds } from '../domain/time.js';
+import { monotonic } from '../util/clock.js';
+import { abortError, sleep } from '../util/deadline.js';
+import { sql } from './postgres.js';
+import type { System } from './system.js';
+
+const LIMIT: Milliseconds = 10_000;
+const INTERVAL: Milliseconds = 200;
+
+/**
+ * Gives the readers of this standby time to leave. Call it after `pgcm supervise` has stopped: the proxies then send
+ * them elsewhere. A PostgreSQL that does not answer has no readers to wait for.
+ */
+export async function untilReadersLeft(system: System, data: string, signal: AbortSignal): Promise<void> {
+  const port = Number((await system.read(`${data}/postmaster.pid`))?.split('\n')[3]);
+  if (!Number.isInteger(port)) return;
+  const began = monotonic();
+  while (monotonic() - began < LIMIT) {
+    const [sessions = '0', oldest = ''] = (await sql(system, port, READERS_QUERY).catch(() => '0')).split(
+      '|',
+    );
+    const readers = { sessions: Number(sessions), oldest: oldest === '' ? undefined : Number(oldest) };
+    if (haveLeft(readers, monotonic() - began)) return;
+    if ((await sleep(INTERVAL, signal)) === 'aborted') throw abortError(signal, 'waiting for readers');
+  }
+}

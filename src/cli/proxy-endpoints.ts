@@ -3,11 +3,13 @@ import type { Endpoint, EndpointName } from '../domain/endpoints.js';
 import type { BouncerAbilities } from '../pgbouncer/abilities.js';
 import { PgBouncer } from '../pgbouncer/console.js';
 import { EndpointIni, type EndpointIniOptions } from '../pgbouncer/endpoints/endpoint-ini.js';
+import { ReadOnlyBouncer } from '../pgbouncer/endpoints/read-only-bouncer.js';
 import { readOnlyIni } from '../pgbouncer/endpoints/read-only-ini.js';
 import { PgBouncerSessions } from '../pgbouncer/endpoints/session-control.js';
 import { sessionIni } from '../pgbouncer/endpoints/session-ini.js';
 import type { PgBouncerIni } from '../pgbouncer/pgbouncer-ini.js';
 import type { EndpointParts } from '../proxy/endpoints/endpoints.js';
+import { places } from '../setup/places.js';
 
 /** The endpoints that are configured on this host. */
 export function endpointsOf(
@@ -20,9 +22,10 @@ export function endpointsOf(
     name: EndpointName,
     port: number,
     derive: EndpointIniOptions['derive'],
+    Console = PgBouncer,
   ): (Endpoint & { readonly bouncer: PgBouncer }) | undefined => {
     if (port === 0) return undefined;
-    const bouncer = new PgBouncer({
+    const bouncer = new Console({
       socketDir: config['pgbouncer-socket-dir'][0] ?? '',
       port,
       user: config['pgbouncer-user'],
@@ -36,6 +39,11 @@ export function endpointsOf(
   const session = endpoint('session', config['pgbouncer-session-port'], sessionIni);
   return {
     session: session && { ...session, control: new PgBouncerSessions(session.bouncer) },
-    readOnly: endpoint('read-only', config['pgbouncer-read-only-port'], readOnlyIni),
+    readOnly: endpoint(
+      'read-only',
+      config['pgbouncer-read-only-port'],
+      (from) => readOnlyIni(from, places.ca),
+      ReadOnlyBouncer,
+    ),
   };
 }

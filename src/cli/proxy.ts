@@ -21,6 +21,7 @@ import { PostgresRouteProbe } from '../postgres/client/route-probe.js';
 import { proxyDaemon, type ProxyDaemon, type ProxyParts } from '../proxy/daemon.js';
 import { HEALTH_POLL_INTERVAL } from '../proxy/proxy-answers.js';
 import { sleep } from '../util/deadline.js';
+import { probeHost } from '../util/probe-host.js';
 import type { Service } from '../util/service-group.js';
 import { sdNotify } from '../util/sd-notify.js';
 import { STUCK_AFTER, Vitals } from '../util/vitals.js';
@@ -77,6 +78,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     },
     clients: clientList(config, toPostgres),
     probe,
+    probeStandby: (standby, on) =>
+      probeHost({ host: standby, ports: [config['probe-port']] }, STANDBY_SILENCE, on),
     hold: {
       probe: probe ?? handshakeProbe(config),
       interval: config['probe-interval'],
@@ -188,6 +191,9 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
     },
   };
 }
+
+/** A standby whose host has not answered for this long loses its readers. */
+const STANDBY_SILENCE: Milliseconds = 2_000;
 
 const HANDSHAKE_TIMEOUT: Milliseconds = 1_000;
 

@@ -9,6 +9,7 @@ import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
 import { runWithDeadline } from '../util/deadline.js';
 import type { BouncerAbilities } from './abilities.js';
+import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
 import { leadsTo, withoutHost } from './ini.js';
 
 export interface PgBouncerIniOptions {
@@ -52,7 +53,7 @@ export class PgBouncerIni implements BouncerConfig {
 
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
-    return this.#file.template.render({ ...view, preparedStatements });
+    return withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
   }
 
   isCurrent(view: RouteView): boolean {

@@ -106,6 +106,8 @@ export class ClientList implements Service {
 
   async #serve(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     const { afterReload, isPaused, log } = this.#options;
+    // A RELOAD would undo the settings of a pause, and waiting clients are normal then.
+    if (isPaused?.() === true) return;
     if (this.#outdated.has(bouncer)) {
       await bouncer.reload(signal);
       await afterReload(bouncer, signal);

@@ -22,6 +22,7 @@ import { PooledWatch } from './pooled-watch.js';
 import { Registrar } from './registrar.js';
 import { RouteApplier } from './route-applier.js';
 import { RouteViews, type ReplicaRules } from './route-views.js';
+import { StandbyWatch, type StandbyWatchOptions } from './standby-watch.js';
 import { TopologyFeed } from './topology-feed.js';
 import { isLost, TroubleWatch } from './trouble-watch.js';
 
@@ -43,6 +44,7 @@ export interface ProxyParts {
   /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
   readonly clients?: Pick<ClientListOptions, 'file' | 'admin' | 'ask'> | undefined;
   readonly probe: RouteProbe | undefined;
+  readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly hold: HoldParts;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
@@ -103,6 +105,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     PauseManager         the only part that sends PAUSE and RESUME. Every pause above goes through it
  *     SessionEndpoint      lets the PgBouncer for sessions follow the route, the pauses and the holds
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
+ *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     Registrar            publishes the state of this proxy in etcd
  */
@@ -116,6 +119,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     timeout,
     log,
     scope: follows,
+    alongside: (limit, signal): Promise<void> | undefined => others.readOnly?.pause(limit, signal),
     mayLift: async (signal) => {
       await ready(signal);
       return true;
@@ -146,7 +150,17 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     ready,
     log,
   });
-  const clients = parts.clients && new ClientList({ ...parts.clients, bouncers, primary, afterReload, log });
+  const all = [...bouncers, ...others.bouncers];
+  const clients =
+    parts.clients &&
+    new ClientList({
+      ...{ ...parts.clients, bouncers: all, primary, log },
+      afterReload: async (bouncer, on) => (bouncers.includes(bouncer) ? afterReload(bouncer, on) : undefined),
+      isPaused: () => pauses.pausing.value,
+    });
+  const standbys =
+    parts.probeStandby &&
+    new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
   const requests: PauseRequestHandler = new PauseRequestHandler({
     requests: parts.requests,
     pauses,
@@ -215,6 +229,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ...(pooled ? [pooled] : []),
       ...outputs,
       ...(clients ? [clients] : []),
+      ...(standbys ? [standbys] : []),
     ],
     control,
     proxy,

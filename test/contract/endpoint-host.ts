@@ -4,7 +4,8 @@ import { Client, type ClientConfig } from 'pg';
 import { endpointsOf } from '../../src/cli/proxy-endpoints.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import type { EndpointName } from '../../src/domain/endpoints.js';
-import type { PauseRequest, ProxyState } from '../../src/domain/switchover.js';
+import type { ReplicaFallback } from '../../src/domain/route-view.js';
+import type { PauseRequest, ProxyState, PublishedTopology } from '../../src/domain/switchover.js';
 import { BouncerAbilities } from '../../src/pgbouncer/abilities.js';
 import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
 import { proxyDaemon } from '../../src/proxy/daemon.js';
@@ -29,6 +30,7 @@ export class EndpointHost {
   isPrimaryUp = true;
   state: ProxyState | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
+  #fallback: ReplicaFallback = 'none';
   #stop = new AbortController();
   #running: Promise<unknown> = Promise.resolve();
 
@@ -38,7 +40,12 @@ export class EndpointHost {
     readonly version: PgBouncerVersion,
   ) {}
 
-  static async start(version: PgBouncerVersion, databases: string, primary: string): Promise<EndpointHost> {
+  static async start(
+    version: PgBouncerVersion,
+    databases: string,
+    primary: string,
+    readers?: { readonly fallback: ReplicaFallback; readonly topology: PublishedTopology },
+  ): Promise<EndpointHost> {
     const pooled = await startPgBouncer({ databases: '', version });
     // The files that the proxy creates must be readable by PgBouncer.
     chmodSync(pooled.folder, 0o2770);
@@ -49,6 +56,8 @@ export class EndpointHost {
     );
     writeFileSync(host.file('template'), `[databases]\n${databases}\n${pooled.settings}`);
     host.routes.put(primary);
+    host.#fallback = readers?.fallback ?? 'none';
+    host.topologies.put(readers?.topology);
     await host.startProxy();
     await host.startEndpoint('session');
     await host.startEndpoint('read-only');
@@ -111,7 +120,7 @@ export class EndpointHost {
       bouncers: [bouncer],
       connections: [bouncer.connections],
       endpoints: endpointsOf(options, config, abilities),
-      replicas: { maxLag: 16_777_216, fallback: 'none' },
+      replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {
           find: () =>

@@ -20,6 +20,8 @@ export interface Derivation {
   readonly view: RouteView;
   /** Whether PgBouncer is 1.21 or later. An older one does not start with a setting that it does not know. */
   readonly isRecent: boolean;
+  /** The settings in NAME.local.ini. */
+  readonly local?: Settings;
 }
 
 export interface Derived {
@@ -85,6 +87,7 @@ export class EndpointIni implements EndpointConfig {
       ini: pooled.render(view),
       view,
       isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
+      local: this.#local,
     });
     const settings = { ...defaults, ...this.#local, ...fixed, ...ownPlaces(ini, endpoint, port) };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;

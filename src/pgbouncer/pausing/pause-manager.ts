@@ -31,6 +31,8 @@ export interface PauseManagerOptions {
   readonly log: Log;
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
+  /** Pauses further clients whose transactions must end too. They continue when `pausing` becomes false. */
+  readonly alongside?: (timeout: Milliseconds, signal: AbortSignal) => Promise<void> | undefined;
   /**
    * Decides whether pgcm sends RESUME at startup; by default yes. The RESUME ends any pause that an earlier pgcm
    * process left behind. Return false if another program may have paused PgBouncer on purpose.
@@ -194,7 +196,11 @@ export class PauseManager implements Service {
       this.#active.put(pause);
       if (!this.pausing.value) this.pausing.set(true);
       try {
-        await this.#executor.pauseAll(pause, limits.timeout, primary, signal);
+        const results = await Promise.allSettled([
+          this.#executor.pauseAll(pause, limits.timeout, primary, signal),
+          limits.timeout === 'none' ? undefined : this.#options.alongside?.(limits.timeout, signal),
+        ]);
+        for (const result of results) if (result.status === 'rejected') throw result.reason;
       } catch (error) {
         throw await this.#undo(pause, error);
       }

@@ -22,6 +22,7 @@ export interface Endpoints {
   readonly bouncers: readonly Bouncer[];
   readonly states: readonly Latest<EndpointState>[];
   readonly session: SessionEndpoint | undefined;
+  readonly readOnly: ReadOnlyEndpoint | undefined;
 }
 
 /** Creates the parts of `pgcm proxy` that serve the session endpoint and the read-only endpoint. */
@@ -34,11 +35,14 @@ export function endpoints(parts: EndpointParts, around: Surroundings): Endpoints
   };
   const session =
     parts.session && new SessionEndpoint({ ...around, ...parts.session, applier: applierOf(parts.session) });
-  const readOnly = parts.readOnly && new ReadOnlyEndpoint({ ...around, applier: applierOf(parts.readOnly) });
+  const readOnly =
+    parts.readOnly &&
+    new ReadOnlyEndpoint({ ...around, ...parts.readOnly, applier: applierOf(parts.readOnly) });
   return {
     services: [session, readOnly].filter((service) => service !== undefined),
     bouncers: [parts.session?.bouncer, parts.readOnly?.bouncer].filter((bouncer) => bouncer !== undefined),
     states,
     session,
+    readOnly,
   };
 }

@@ -1,30 +1,117 @@
+import type { Bouncer } from '../../domain/bouncer.js';
+import { hasCode } from '../../domain/errors.js';
 import type { PublishedTopology } from '../../domain/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline } from '../../util/deadline.js';
 import { anyChanged, type Latest } from '../../util/latest.js';
 import type { Service } from '../../util/service-group.js';
 import type { RouteState } from '../route-applier.js';
+import type { RouteViews } from '../route-views.js';
 import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
+  readonly bouncer: Pick<Bouncer, 'name' | 'pause' | 'hold' | 'resume'>;
   readonly routes: Latest<RouteState>;
   readonly topology: Latest<PublishedTopology | undefined>;
+  readonly views: Pick<RouteViews, 'of'>;
+  /** Whether the pooled clients are paused or held, or are about to be. */
+  readonly pausing: Latest<boolean>;
+  /** Resolves when the proxy knows whether a switchover needs a pause that an earlier process has left. */
+  readonly ready: (signal: AbortSignal) => Promise<unknown>;
 }
 
-/** Keeps the read-only endpoint pointed to the healthy standbys. */
+/** Before the first topology, no standby looks healthy. So a proxy that has just started waits this long for it. */
+const FIRST_TOPOLOGY: Milliseconds = 2_000;
+
+/**
+ * Keeps the read-only endpoint pointed to the healthy standbys. While its fallback is the primary, its clients wait
+ * whenever the pooled clients do. Otherwise they never wait.
+ */
 export class ReadOnlyEndpoint implements Service {
   readonly name = 'read-only endpoint';
   readonly #options: ReadOnlyEndpointOptions;
+  /** What PgBouncer was last told. An earlier process may have left it paused. */
+  #told: 'open' | 'paused' | 'unknown' = 'unknown';
+  /** Whether PgBouncer may still send readers to the primary, although the newest topology does not. */
+  #usedPrimary = false;
+  /** A RESUME must not overtake a PAUSE. */
+  #pause: Promise<unknown> = Promise.resolve();
 
   constructor(options: ReadOnlyEndpointOptions) {
     this.#options = options;
   }
 
+  /**
+   * Pauses the readers of the primary for a switchover.
+   * @throws PgcmError `timed-out` if one of their transactions stays open
+   */
+  async pause(timeout: Milliseconds, signal: AbortSignal): Promise<void> {
+    if (!this.#usedPrimary && !this.#wantsPrimary) return;
+    const { bouncer } = this.#options;
+    this.#told = 'paused';
+    const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
+    const pause = runWithDeadline(what, timeout, signal, (on) => bouncer.pause('all', on));
+    this.#pause = pause.catch(() => undefined);
+    // A PgBouncer that is down has no clients, and must not prevent a switchover.
+    await pause.catch((error: unknown) => {
+      if (hasCode(error, 'timed-out', 'aborted')) throw error;
+    });
+  }
+
   async run(signal: AbortSignal): Promise<void> {
-    const { applier, routes, topology } = this.#options;
+    const { applier, routes, topology, pausing, ready } = this.#options;
+    if (topology.value === undefined) await topology.changed(FIRST_TOPOLOGY, signal);
+    await ready(signal);
     while (!signal.aborted) {
-      const next = anyChanged([routes, topology], signal, LOOK_INTERVAL);
-      await applier.reporting(() => applier.apply(signal), signal);
+      const next = anyChanged([routes, topology, pausing], signal, LOOK_INTERVAL);
+      await applier.reporting(() => this.#follow(signal), signal);
       await next;
     }
+    const never = new AbortController().signal;
+    if (this.#told === 'paused') await applier.reporting(() => this.#resume(never), never);
+  }
+
+  async #follow(signal: AbortSignal): Promise<void> {
+    const { applier, bouncer, pausing } = this.#options;
+    await this.#pause;
+    const wantsPrimary = this.#wantsPrimary;
+    this.#usedPrimary ||= wantsPrimary;
+    if (pausing.value && wantsPrimary && this.#told !== 'paused') {
+      await bouncer.hold('all', signal);
+      this.#told = 'paused';
+    }
+    const mayResume = (): boolean => this.#told !== 'open' && !(pausing.value && this.#usedPrimary);
+    try {
+      await applier.apply(signal);
+    } catch (error) {
+      if (mayResume()) await this.#resume(signal);
+      throw error;
+    }
+    // A new primary has been published in the meantime. The next round begins at once.
+    if (applier.isBehind) return;
+    if (this.#route?.kind !== 'applying') this.#usedPrimary = wantsPrimary;
+    if (mayResume()) await this.#resume(signal);
+  }
+
+  async #resume(signal: AbortSignal): Promise<void> {
+    const told = this.#told;
+    this.#told = 'open';
+    await this.#options.bouncer.resume(signal).catch((error: unknown) => {
+      this.#told = told;
+      throw error;
+    });
+  }
+
+  get #route(): Exclude<RouteState, { kind: 'waiting' }> | undefined {
+    const { value } = this.#options.routes;
+    return value.kind === 'waiting' ? undefined : value;
+  }
+
+  get #wantsPrimary(): boolean {
+    const host = this.#route?.route.address;
+    return (
+      host !== undefined && this.#options.views.of(host).replicas.some(({ address }) => address === host)
+    );
   }
 }

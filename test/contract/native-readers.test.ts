@@ -133,7 +133,11 @@ describe('readers of a native cluster, with real proxies and verified TLS', () =
       assert.deepEqual(errors, [], cluster.story());
     };
     await settle();
-    return { settle, end: () => Promise.all([stop.abort(), ...loops]) };
+    const end = async () => {
+      stop.abort();
+      await Promise.all(loops);
+    };
+    return { settle, end };
   }
 
   const drains = (member: NativeMember): number =>

@@ -22,6 +22,8 @@ const FAST_LIMIT: Milliseconds = 60_000;
 
 const POLL_INTERVAL: Milliseconds = 1;
 
+const SIGNAL_INTERVAL: Milliseconds = 20;
+
 /** Stops PostgreSQL, and everything else that uses the data directory. See `Server.stop`. */
 export async function stop(
   options: ServerOptions,
@@ -64,8 +66,11 @@ export async function stopWithin(
     sendSignal(postmaster.pid, 'SIGINT');
     const end = monotonic() + limit;
     await untilGone(postmaster, limit / 4, signal);
-    for (const { pid } of senders.filter(isAlive)) sendSignal(pid, 'SIGTERM');
-    await untilGone(postmaster, end - monotonic(), signal);
+    // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.
+    while (isAlive(postmaster) && monotonic() < end) {
+      for (const { pid } of senders.filter(isAlive)) sendSignal(pid, 'SIGTERM');
+      await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal);
+    }
   }
   const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   const isClean = state === 'shut down';

@@ -7,6 +7,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Client, type ClientConfig } from 'pg';
 import { messageOf, PlaygroundError } from '../playground/errors.js';
+import { sampleView } from '../src/templates/template-names.js';
+import { compileTemplate } from '../src/templates/template.js';
 import { runWithDeadline } from '../src/util/deadline.js';
 import { packageFile, programFile } from '../src/util/package-root.js';
 import { databaseHosts, MARK, type DatabaseHost } from './names.js';
@@ -275,7 +277,8 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
     const text = readFileSync(packageFile('templates', 'pgbouncer.ini.template'), 'utf8') + settings;
     writeFileSync(template, text.replaceAll('port=5432', `port=${ports.postgres}`));
     // Until pgcm proxy knows the primary, PgBouncer has no databases.
-    writeFileSync(file, text.slice(text.indexOf('[pgbouncer]')));
+    const rendered = compileTemplate(text, template).render(sampleView());
+    writeFileSync(file, rendered.slice(rendered.indexOf('[pgbouncer]')));
     this.#writeCommand('pgcm', { PGCM_CONFIG_FILE: this.#path('app01', 'config.toml') }, pgcm);
     const { host, port, password } = this.pgbouncer;
     const psql = [join(this.#programs.postgres, 'psql'), '-h', host, '-p', String(port), '-U', 'app', 'app'];

@@ -48,7 +48,10 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     }
     assert.deepEqual(json.proxies?.map(({ id }) => id).sort(), [...cluster.bouncers].sort());
     const { stdout } = await pgcm('status', '--health-check-timeout', '10s');
-    for (const line of stdout.split('\n')) assert.ok(line.length <= 100, line);
+    // Debian 12's own PgBouncer gets a note. A note stays on one line, so that it can be searched for.
+    for (const note of json.notes) assert.match(note, /cannot pool prepared statements/);
+    const lines = stdout.split('\n').filter((line) => !json.notes.includes(line.trim()));
+    for (const line of lines) assert.ok(line.length <= 100, line);
   });
 
   it('status and history show the last switchover', async () => {

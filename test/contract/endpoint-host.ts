@@ -26,8 +26,8 @@ export class EndpointHost {
   readonly topologies = new FakeTopologies(this.routes);
   readonly requests = new FakePauseRequests();
   readonly log = new FakeLog();
-  /** Whether the probe finds the primary. */
-  isPrimaryUp = true;
+  /** The address at which the probe gets no answer. */
+  lost: string | undefined;
   state: ProxyState | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
   #fallback: ReplicaFallback = 'none';
@@ -123,8 +123,8 @@ export class EndpointHost {
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {
-          find: () =>
-            Promise.resolve(this.isPrimaryUp ? { kind: 'accepts' } : { kind: 'silent', why: 'off' }),
+          find: (address) =>
+            Promise.resolve(address === this.lost ? { kind: 'silent', why: 'off' } : { kind: 'accepts' }),
         },
         ...{ interval: 50, timeout: 60_000, cut: () => Promise.resolve() },
       },

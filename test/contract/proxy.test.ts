@@ -224,7 +224,7 @@ describe('the proxy with a real PgBouncer', () => {
     for (const [name, value] of Object.entries({
       pool_mode: 'transaction',
       server_login_retry: '0.1',
-      tcp_user_timeout: '3000',
+      tcp_keepidle: '5',
       query_wait_timeout: '120',
     })) {
       assert.equal(await server.bouncer.setting(name, soon()), value);

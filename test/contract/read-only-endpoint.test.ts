@@ -112,12 +112,10 @@ for (const version of ['old', 'new'] as const) {
 
     it('holds the readers of the primary while it is lost', async () => {
       const client = await reader('primary', cluster('pg01', 'pg02', 'pg03'));
-      host.isPrimaryUp = false;
+      host.lost = host.state?.route?.address;
       await eventually(() => host.logOf('read-only').includes('PAUSE command issued'));
       const waiting = whereIs(client);
       host.routes.put(SECOND);
-      await eventually(() => host.state?.route?.address === SECOND);
-      host.isPrimaryUp = true;
       assert.equal(await waiting, SECOND);
     });
   });

@@ -117,12 +117,9 @@ for (const version of ['new', 'old'] as const) {
 
     it('holds new sessions while the primary is lost, and closes the old ones when there is a new primary', async () => {
       const isClosed = watch(await session());
-      host.isPrimaryUp = false;
+      host.lost = OLD;
       await eventually(() => host.state?.hold.kind === 'held');
-      const again = await reconnect(() => {
-        host.isPrimaryUp = true;
-        host.routes.put(NEW);
-      });
+      const again = await reconnect(() => host.routes.put(NEW));
       assert.equal(await whereIs(again), NEW);
       await eventually(isClosed);
     });

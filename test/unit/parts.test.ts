@@ -49,7 +49,7 @@ interface Case {
 
 /** Options that apply only if pgcm itself runs PostgreSQL. */
 const onlyNative =
-  /^(member|standby)-|^cluster-members$|^agent-socket$|^(silence|hang|isolation)-timeout$|^postgres-(config|log)-file$/;
+  /^(member|standby)-|^cluster-members$|^agent-socket$|^(silence|hang|isolation|drain)-timeout$|^postgres-(config|log)-file$/;
 
 const commands: readonly Case[] = [
   {

@@ -134,7 +134,8 @@ describe('the proxy', () => {
 
   it('retries a failed RELOAD after the proxy restarts', async () => {
     routes.put(FIRST);
-    start();
+    // With an interval, the proxy might first check the frozen PgBouncers, and hang before it writes the file.
+    start({ standbyInterval: 0 });
     await applied(FIRST);
     for (const bouncer of bouncers) bouncer.freeze();
     // The list of standbys changes, and the RELOAD hangs. Then the proxy restarts. The restarted proxy cannot detect

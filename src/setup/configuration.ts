@@ -1,15 +1,12 @@
 import { declaration, type OptionName } from '../config/options.js';
 import { DATABASE_HOST } from './certificates.js';
 import type { Place } from './cluster-secrets.js';
+import { configText } from './config-text.js';
 import { endpointSettings } from './endpoints.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
 
 export type Settings = Partial<Record<OptionName, string | number | readonly string[]>>;
-
-const HEADER = `# Written by pgcm. You can change and add options: \`pgcm show-config\` explains all of them. After a change, run
-# \`systemctl restart pgcm-supervise pgcm-proxy\`. Clients do not notice this restart.
-`;
 
 /** The options for connecting to an etcd cluster that `pgcm init` created. */
 export const etcdAccess = (endpoints: readonly string[]): Settings => ({
@@ -36,38 +33,39 @@ const proxy = (port: number): Settings => ({
   'postgres-tls-ca': places.ca,
 });
 
+const section = (title: string, settings: Settings): string => toToml(settings, `# ${title}\n`);
+
 export function databaseHostConfig(
   { name, address }: Host,
   { dataDirectory, configFile, port }: Place,
   etcd: Settings,
 ): string {
-  return toToml({
-    'cluster-manager': 'native',
-    'member-name': name,
-    'member-address': address,
-    'postgres-data-dir': dataDirectory,
-    ...(configFile === '' ? {} : { 'postgres-config-file': configFile }),
-    'postgres-port': port,
-    'postgres-user': 'postgres',
-    'standby-conninfo': `sslmode=verify-ca sslrootcert=${places.ca} passfile=${places.standbyPassfile}`,
-    ...etcd,
-    ...api,
-    'api-operators': [DATABASE_HOST],
+  return configText('supervise', [
+    section('This member and its PostgreSQL', {
+      'cluster-manager': 'native',
+      'member-name': name,
+      'member-address': address,
+      'postgres-data-dir': dataDirectory,
+      ...(configFile === '' ? {} : { 'postgres-config-file': configFile }),
+      'postgres-port': port,
+      'postgres-user': 'postgres',
+      'standby-conninfo': `sslmode=verify-ca sslrootcert=${places.ca} passfile=${places.standbyPassfile}`,
+    }),
+    section('etcd', etcd),
     // Give every host read access, so that `pgcm status` also works on application hosts.
-    'api-readers': ['*'],
-    ...proxy(port),
-  });
+    section('The failover API', { ...api, 'api-operators': [DATABASE_HOST], 'api-readers': ['*'] }),
+    section('The proxy and its PgBouncers', proxy(port)),
+  ]);
 }
 
 /** @param port the port of PostgreSQL on the database hosts */
 export function appHostConfig({ name }: Host, port: number, etcd: Settings): string {
-  return toToml({
-    'cluster-manager': 'native',
-    'proxy-id': name,
-    ...etcd,
-    ...api,
-    ...proxy(port),
-  });
+  return configText('proxy', [
+    section('This host', { 'cluster-manager': 'native', 'proxy-id': name }),
+    section('etcd', etcd),
+    section('The failover API', api),
+    section('The proxy and its PgBouncers', proxy(port)),
+  ]);
 }
 
 /** Replaces the addresses of etcd in a configuration file. Everything else stays as it is. */
@@ -75,7 +73,7 @@ export function withEndpoints(config: string, endpoints: readonly string[]): str
   return config.replace(/^etcd-endpoints = \[.*\]$/m, toToml({ 'etcd-endpoints': endpoints }, '').trim());
 }
 
-export function toToml(settings: Settings, header = HEADER): string {
+export function toToml(settings: Settings, header = ''): string {
   const lines = Object.entries(settings).map(([name, value]) => {
     const { kind } = declaration(name as OptionName);
     const reading = kind.readToml(value);

@@ -50,6 +50,23 @@ describe('the files that pgcm init and pgcm join write', () => {
     assert.deepEqual(await problems('proxy', appHostConfig(host, 5432, etcdAccess(endpoints))), []);
   });
 
+  for (const [kind, config, count] of [
+    ['a database host', databaseHostConfig(host, place, etcdAccess(endpoints)), 12],
+    ['an application host', appHostConfig(host, 5432, etcdAccess(endpoints)), 5],
+  ] as const) {
+    it(`the configuration of ${kind} explains its choices, and they show the values that are in effect`, async () => {
+      const choice = /^(# \S.*\n)#(?=[a-z-]+ = )/gm;
+      assert.equal(config.match(choice)?.length, count);
+      const valuesOf = async (text: string): Promise<unknown> => {
+        const file = join(folder, 'choices.toml');
+        writeFileSync(file, text);
+        const flags = new Map([['config-file', [file]]] as const);
+        return (await loadConfig({ command: undefined, flags, env: {}, problems: [], signal })).config;
+      };
+      assert.deepEqual(await valuesOf(config.replace(choice, '$1')), await valuesOf(config));
+    });
+  }
+
   it('an update of etcd-endpoints leaves the rest of the configuration file unchanged', () => {
     const before = databaseHostConfig(host, place, etcdAccess(endpoints.slice(0, 1)));
     const own = before.replace('# Written', '# Ours\n# Written');

@@ -1,4 +1,5 @@
-import { aliasTexts, argumentOptions, commandTexts, topics, type Topic } from '../../src/cli/commands.js';
+import { aliasTexts, argumentOptions, commandTexts, type Topic } from '../../src/cli/commands.js';
+import { commandGroups, usages } from '../../src/cli/usage.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
 import { declaration, optionNames, type OptionName } from '../../src/config/options.js';
 
@@ -17,7 +18,7 @@ export function manual(version: string): string {
       'pgcm moves the primary of a PostgreSQL cluster to another host, and no query fails. pgcm also routes clients to the current primary.',
     ),
     '.SH COMMANDS',
-    ...topics.flatMap(commandSection),
+    ...commandGroups.flatMap(({ topics }) => topics.flatMap(commandSection)),
     '.SH OPTIONS',
     roff(
       'You can set an option as a flag, as an environment variable, or in the TOML file given by --config-file. For ' +
@@ -41,6 +42,10 @@ function commandSection(topic: Topic): readonly string[] {
     `.SS pgcm ${roff(topic + label)}`,
     roff(`${summary}.`.replace(/^./, (letter) => letter.toUpperCase())),
     ...[...aliasTexts(topic), ...about].flatMap((paragraph) => ['.PP', roff(paragraph)]),
+    '.PP',
+    '.EX',
+    ...usages[topic].examples.map(roff),
+    '.EE',
     '.PP',
     'Exit status:',
     ...statuses.flatMap(([status, meaning]) => ['.IP "' + status + '" 15', roff(meaning)]),

@@ -30,7 +30,7 @@ const daemon = [
 /** The help texts of all commands. */
 export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   init: {
-    summary: 'create a high-availability cluster, with this host as its first member',
+    summary: 'create a cluster, with this host as its first member',
     about: [
       'Installs PostgreSQL with everything around it: etcd, PgBouncer, certificates, passwords, and services that start at ' +
         'boot. The command chooses all settings itself. At the end, it prints the `pgcm join` command for the next host. Needs root.',
@@ -84,8 +84,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
         '`pgcm leave` on it instead. A removed application host loses its permissions ' +
         'in etcd. But if pgcm did not set up your etcd, you must revoke these permissions yourself. ' +
-        'The certificate of the removed host stays valid, so that host can still ' +
-        'read the state of the cluster.',
+        'The passwords that the host had stay valid: see "What pgcm remove revokes" in docs/security.md.',
     ],
     statuses: usual,
   },
@@ -97,7 +96,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: usual,
   },
   'update-setup': {
-    summary: 'give this host the endpoints and defaults of a new installation',
+    summary: 'give this host the endpoints and defaults of a new release',
     about: [
       'Run this command on each host after an upgrade of pgcm. It turns on the session and read-only endpoints, and ' +
         "updates the settings in PgBouncer's template that still have the default of an earlier release. Your own " +
@@ -112,7 +111,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: usual,
   },
   supervise: {
-    summary: 'publish the address of the primary, and serve the failover API',
+    summary: "publish the primary's address, and serve the failover API",
     about: [
       'Gets the address of the primary from the cluster manager and publishes it in etcd. Run supervise on each Postgres node. With ' +
         'Patroni, you can run it on other hosts instead. If supervise runs on a node without quorum, it does not change the published address.',
@@ -133,7 +132,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: daemon,
   },
   failover: {
-    summary: 'move the primary to the synchronous standby without a failed query',
+    summary: 'move the primary to a standby without a failed query',
     aliases: ['switchover'],
     about: [
       'Checks all nodes and proxies, takes the failover lock, runs two checkpoints on the primary, and pauses the clients ' +
@@ -187,7 +186,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
   },
   create: {
-    summary: 'create a cluster in which pgcm runs PostgreSQL',
+    summary: 'create the database of a cluster that you set up by hand',
     about: [
       'Requires cluster-manager = "native". Run this command on the first host, as the system user that owns the data of ' +
         'PostgreSQL. If the data directory (postgres-data-dir) is empty, the command runs initdb there. If a ' +
@@ -214,7 +213,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: [...usual, interrupted],
   },
   adopt: {
-    summary: 'replace a lost entitlement record (the list of members that may be promoted)',
+    summary: 'replace a lost record of the members that may be promoted',
     about: [
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
         "or with pgcm's own resource agent. To promote a member, pgcm needs a valid entitlement record in etcd. Use this command " +
@@ -238,7 +237,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
   },
   status: {
-    summary: 'show the members, the current primary, every proxy and the last failovers',
+    summary: 'show the members, the primary, the proxies, and what is wrong',
     about: [
       'Queries etcd and every Postgres node. Shows the role, replication state and timeline of each member. Shows the ' +
         'server to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
@@ -261,7 +260,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: [...usual, interrupted],
   },
   'show-uri': {
-    summary: 'print a connection URI that stays valid when the primary moves',
+    summary: 'print a connection URI that survives a move of the primary',
     about: [
       'For clients that do not use PgBouncer. Prints a libpq URI that lists all members of the cluster. libpq tries them in ' +
         'order until it finds a member with the role that you chose with --role. By default, the current primary comes first. With --role replica, the ' +
@@ -307,14 +306,20 @@ export function namesOf(topic: Topic): readonly string[] {
   return [topic, ...(commandTexts[topic].aliases ?? [])];
 }
 
-/** Every word that starts a command, with one line about it. */
-export const commandList: readonly { readonly name: string; readonly summary: string }[] = topics.flatMap(
-  (topic) =>
-    namesOf(topic).map((name) => ({
-      name,
-      summary: name === topic ? commandTexts[topic].summary : `another name for ${topic}`,
-    })),
-);
+export interface CommandWord {
+  readonly name: string;
+  readonly summary: string;
+}
+
+/** The words that start this command, each with one line about it. */
+export function wordsFor(topic: Topic): readonly CommandWord[] {
+  return namesOf(topic).map((name) => ({
+    name,
+    summary: name === topic ? commandTexts[topic].summary : `another name for ${topic}`,
+  }));
+}
+
+export const commandList: readonly CommandWord[] = topics.flatMap(wordsFor);
 
 export function topicNamed(word: string): Topic | undefined {
   return topics.find((topic) => namesOf(topic).includes(word));

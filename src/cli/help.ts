@@ -1,6 +1,7 @@
 import { defaultText, wrap } from '../config/describe.js';
 import { declaration, optionNames, type OptionName } from '../config/options.js';
-import { aliasTexts, argumentOptions, commandList, commandTexts, type Topic } from './commands.js';
+import { aliasTexts, argumentOptions, commandList, commandTexts, wordsFor, type Topic } from './commands.js';
+import { commandGroups, usages } from './usage.js';
 
 const WIDTH = 80;
 
@@ -17,7 +18,10 @@ function overview(): string {
       'Moves the primary of a PostgreSQL cluster without a failed query, and sends clients to the current primary.',
       WIDTH,
     ),
-    ['Commands:', ...commandList.map(({ name, summary }) => `  ${name.padEnd(column)}${summary}`)],
+    ...commandGroups.map(({ task, topics }) => [
+      `${task}:`,
+      ...topics.flatMap(wordsFor).map(({ name, summary }) => `  ${name.padEnd(column)}${summary}`),
+    ]),
     wrap(
       '`pgcm COMMAND --help` explains a command, its options and its exit statuses. You can set an option as a flag ' +
         '(--etcd-timeout), as an environment variable (PGCM_ETCD_TIMEOUT), or in a TOML file (--config-file). ' +
@@ -29,38 +33,42 @@ function overview(): string {
 
 function commandHelp(topic: Topic): string {
   const { summary, about, statuses } = commandTexts[topic];
-  const own = optionNames.filter((name) => declaration(name).commands.some((command) => command === topic));
+  const { examples, options } = usages[topic];
+  const others = optionNames.filter(
+    (name) => !options.includes(name) && declaration(name).commands.some((command) => command === topic),
+  );
   return page([
     [`Usage: pgcm ${topic}${argumentOf(topic)} [OPTION...]`],
     wrap(`${topic}: ${summary}.`, WIDTH),
+    [examples.length === 1 ? 'Example:' : 'Examples:', ...examples.map((example) => `  ${example}`)],
+    ...(options.length === 0 ? [] : [['Options:', ...options.flatMap(optionHelp)]]),
     ...[...aliasTexts(topic), ...about].map((paragraph) => wrap(paragraph, WIDTH)),
-    ...(own.length === 0 ? [] : [optionsIntroduction(), ...own.map(optionHelp)]),
     ['Exit status:', ...statuses.flatMap(([status, meaning]) => indent(`${status}: ${meaning}`, 2))],
+    ...(others.length === 0
+      ? []
+      : [['Other options:', ...others.map(optionLine)], wrap(ABOUT_OPTIONS, WIDTH)]),
   ]);
 }
+
+const ABOUT_OPTIONS =
+  '`pgcm show-config` and `man pgcm` explain every option. A DURATION looks like 500ms, 3s or 1m30s. Options shown ' +
+  'with "..." take several values, separated by commas. You can also set an option as an environment variable or in ' +
+  'the TOML config file. For example, PGCM_ETCD_TIMEOUT and the TOML key etcd-timeout mean the same as --etcd-timeout.';
 
 function argumentOf(topic: Topic): string {
   const option = argumentOptions[topic];
   return option === undefined ? '' : ` ${declaration(option).kind.label}`;
 }
 
-function optionsIntroduction(): readonly string[] {
-  return [
-    'Options:',
-    ...indent(
-      'A DURATION looks like 500ms, 3s or 1m30s. Options shown with "..." take several values, separated by commas. ' +
-        'You can also set an option as an environment variable or in the TOML config file. For example, PGCM_ETCD_TIMEOUT and the ' +
-        'TOML key etcd-timeout mean the same as --etcd-timeout.',
-      2,
-    ),
-  ];
+function optionHelp(name: OptionName): readonly string[] {
+  return [optionLine(name), ...indent(declaration(name).explain, 6)];
 }
 
-function optionHelp(name: OptionName): readonly string[] {
-  const { kind, explain, onlyInFile } = declaration(name);
-  if (onlyInFile === true) return [`  [[${name}]] in the TOML file`, ...indent(explain, 6)];
+function optionLine(name: OptionName): string {
+  const { kind, onlyInFile } = declaration(name);
+  if (onlyInFile === true) return `  [[${name}]] in the TOML file`;
   const value = kind.label === '' ? '' : ` ${kind.label}`;
-  return [`  --${name}${value}  (default: ${defaultText(name)})`, ...indent(explain, 6)];
+  return `  --${name}${value}  (default: ${defaultText(name)})`;
 }
 
 function indent(text: string, by: number): readonly string[] {

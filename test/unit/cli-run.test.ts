@@ -78,7 +78,7 @@ describe('help', () => {
         (declaration(name).commands as readonly string[]).includes(topic),
       );
       const shown = [...stdout.matchAll(/^ {2}--([a-z-]+).*\(default: .+\)$/gm)].map(([, name]) => name);
-      assert.deepEqual(shown, own);
+      assert.deepEqual(shown.toSorted(), own.toSorted());
       for (const [exit] of commandTexts[topic].statuses)
         assert.match(stdout, new RegExp(`^ {2}${exit}: `, 'm'));
       assert.deepEqual(

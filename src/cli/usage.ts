@@ -1,0 +1,84 @@
+import { clusterConfigHelp } from '../cluster/registry.js';
+import type { OptionName } from '../config/options.js';
+import type { Topic } from './commands.js';
+
+/** The commands by task, in the order of `pgcm --help`. */
+export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
+  { task: 'Look at the cluster', topics: ['status', 'history', 'show-uri', 'show-config', 'version'] },
+  { task: 'Operate it', topics: ['failover', 'maintenance', 'vip'] },
+  { task: 'Repair it', topics: ['cleanup', 'adopt'] },
+  {
+    task: 'Add, update and remove hosts',
+    topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
+  },
+  { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
+  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service'] },
+];
+
+export interface Usage {
+  readonly examples: readonly string[];
+  /** The few options that people choose for this command. Its help explains these, and only lists the others. */
+  readonly options: readonly OptionName[];
+}
+
+export const usages: Readonly<Record<Topic, Usage>> = {
+  status: { examples: ['pgcm status', 'pgcm status --json'], options: ['json'] },
+  history: { examples: ['pgcm history'], options: ['json'] },
+  'show-uri': {
+    examples: [
+      'pgcm show-uri --endpoint pooled --uri-user app --uri-dbname app',
+      'pgcm show-uri --role replica --uri-dbname app',
+    ],
+    options: ['endpoint', 'role', 'uri-host', 'uri-user', 'uri-dbname', 'uri-port'],
+  },
+  'show-config': { examples: ['pgcm show-config'], options: [] },
+  version: { examples: ['pgcm version'], options: [] },
+  failover: {
+    examples: [
+      'pgcm failover --dry-run',
+      'pgcm failover',
+      'pgcm failover --to pg03 --terminate-blockers 30s',
+    ],
+    options: ['to', 'dry-run', 'terminate-blockers', 'quiet-timeout', 'force', 'json'],
+  },
+  maintenance: { examples: ['pgcm maintenance on', 'pgcm maintenance off'], options: [] },
+  vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },
+  cleanup: { examples: ['pgcm cleanup', 'pgcm cleanup --forget-proxy app1'], options: ['forget-proxy'] },
+  adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },
+  init: {
+    examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
+    options: ['existing', 'vip', 'member-name', 'member-address', 'dry-run'],
+  },
+  token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts'] },
+  join: {
+    examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
+    options: ['token', 'token-file', 'app', 'member-name', 'member-address', 'dry-run'],
+  },
+  'update-setup': { examples: ['pgcm update-setup --dry-run', 'pgcm update-setup'], options: ['dry-run'] },
+  leave: { examples: ['pgcm leave --dry-run', 'pgcm leave'], options: ['dry-run'] },
+  remove: { examples: ['pgcm remove pg03'], options: [] },
+  create: {
+    examples: ['runuser -u postgres -- pgcm create --standby-password-file FILE'],
+    options: ['postgres-data-dir', 'postgres-config-file', 'standby-password-file'],
+  },
+  'cluster-config': {
+    examples: clusterConfigHelp.examples,
+    options: ['cluster-members', 'postgres-data-dir', 'agent-rebuild', 'no-fencing'],
+  },
+  supervise: {
+    examples: ['pgcm supervise --config-file /etc/pgcm/config.toml'],
+    options: ['config-file', 'cluster-manager', 'sync-mode', 'sync-standbys', 'silence-timeout'],
+  },
+  proxy: {
+    examples: ['pgcm proxy --config-file /etc/pgcm/config.toml'],
+    options: [
+      'config-file',
+      'pgbouncer-config-template-file',
+      'probe-user',
+      'hold-timeout',
+      'replica-fallback',
+    ],
+  },
+  renew: { examples: ['pgcm renew'], options: [] },
+  'join-service': { examples: ['pgcm join-service'], options: [] },
+};

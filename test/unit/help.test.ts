@@ -1,0 +1,43 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { manual } from '../../scripts/package/manual.js';
+import { topics } from '../../src/cli/commands.js';
+import { help } from '../../src/cli/help.js';
+import { commandGroups, usages } from '../../src/cli/usage.js';
+import { declaration } from '../../src/config/options.js';
+
+describe('pgcm --help', () => {
+  it('has each command in exactly one group', () => {
+    assert.deepEqual(commandGroups.flatMap((group) => group.topics).toSorted(), topics.toSorted());
+    assert.match(help(undefined), /\n\nOperate it:\n {2}failover .*\n {2}switchover /);
+  });
+
+  it('fits the width of a terminal', () => {
+    assert.deepEqual(help(undefined).match(/^.{81,}$/gm), null);
+  });
+});
+
+describe('the help of a command', () => {
+  for (const topic of topics) {
+    it(`${topic}: begins with an example and its own few options`, () => {
+      const { examples, options } = usages[topic];
+      const [first = '', others = ''] = help(topic).split('\nExit status:\n');
+      assert.match(first, new RegExp(`^Examples?:\\n {2}.*pgcm ${topic}\\b`, 'm'));
+      for (const example of examples) assert.ok(first.includes(example));
+      assert.ok(options.length <= 7);
+      assert.deepEqual(first.match(/(?<=^ {2}--)[a-z-]+(?=.*\(default: )/gm) ?? [], options);
+      for (const name of options) {
+        assert.ok(
+          declaration(name).commands.some((command) => command === topic),
+          name,
+        );
+        assert.ok(first.replace(/\s+/g, ' ').includes(declaration(name).explain), name);
+        assert.doesNotMatch(others, new RegExp(`^ {2}--${name} `, 'm'));
+      }
+    });
+  }
+
+  it('has its examples in the manual page, too', () => {
+    assert.match(manual('1'), /^\.EX\npgcm failover \\-\\-dry\\-run\n/m);
+  });
+});

@@ -14,5 +14,5 @@ writeFileSync(path('records.md'), recordsDocument());
 update('options.md', withOptionTables);
 update('outputs.md', withOutputTable);
 update('monitoring.md', withMetricsTable);
-update('manual.md', withRoleCommands);
-update('native.md', withDecisionTable);
+update('manual-setup.md', withRoleCommands);
+update('architecture.md', withDecisionTable);

@@ -1,4 +1,4 @@
-# The same cluster with pgcm's own agent: docs/agent.md says why each of these is so.
+# The same cluster with pgcm's own agent: docs/pacemaker.md says why each of these is so.
 
 pgcm_properties() {
     # A primary with its entitled standby in the minority may go on: nobody else can be promoted.

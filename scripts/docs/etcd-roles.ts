@@ -25,7 +25,7 @@ function keyOf(place: Place): string {
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;
 }
 
-/** Puts the result of roleCommands() into the text of docs/manual.md. */
+/** Puts the result of roleCommands() into the text of docs/manual-setup.md. */
 export function withRoleCommands(document: string): string {
   return replaceGenerated(document, 'etcd-roles', roleCommands().replace(/^(?=.)/gm, '    '));
 }

@@ -490,7 +490,7 @@ export const options = {
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
       'Patroni (docs/patroni.md). With "native", pgcm supervise runs PostgreSQL itself, and needs no ' +
-      'separate cluster manager (docs/native.md).',
+      'separate cluster manager (docs/concepts.md).',
   }),
   'pacemaker-agent': option({
     kind: choice('stock', 'pgcm'),
@@ -499,7 +499,7 @@ export const options = {
     explain:
       'Only with cluster-manager = "pacemaker": the resource agent of PostgreSQL. Use "stock" for ' +
       'ocf:heartbeat:pgsql, or "pgcm" for ocf:pgcm:postgresql. With ocf:pgcm:postgresql, PostgreSQL is ' +
-      'run by pgcm supervise (docs/agent.md).',
+      'run by pgcm supervise (docs/pacemaker.md).',
   }),
   'agent-socket': option({
     kind: path('refused'),
@@ -815,7 +815,7 @@ export const options = {
     commands: [...native, 'cluster-config'],
     explain:
       'The role with which standbys connect to the primary. pg_rewind uses the same role. ' +
-      'docs/manual.md lists the rights that the role needs.',
+      'docs/pacemaker.md lists the rights that the role needs.',
   }),
   'standby-conninfo': option({
     kind: text({ empty: 'allowed' }),

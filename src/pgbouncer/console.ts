@@ -93,7 +93,7 @@ export class PgBouncer implements Bouncer {
 
   /**
    * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt these logins, and
-   * PgBouncer would then reject queries after the pause. See docs/decisions/0004-login-retry.md.
+   * PgBouncer would then reject queries after the pause. See docs/architecture.md.
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
     const isLoggingIn = (pool: Row): boolean => this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;

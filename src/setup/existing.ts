@@ -61,7 +61,7 @@ export async function checkExisting(system: System, { place: { port } }: Existin
     throw new PgcmError(
       'refused',
       `this PostgreSQL has a certificate of its own (${certificate}). pgcm would replace it. Clients that verify ` +
-        'this certificate could then no longer connect. Set the cluster up by hand: docs/native.md',
+        'this certificate could then no longer connect. Set the cluster up by hand: docs/manual-setup.md',
     );
   }
 }

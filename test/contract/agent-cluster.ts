@@ -9,7 +9,7 @@ import { BINARIES } from './binaries.js';
 import { NativeCluster } from './native-cluster.js';
 import { serverFolder, serverIdentity } from './server-process.js';
 
-/** SQL that creates a test table and the replication role. The role gets the privileges listed in docs/manual.md. */
+/** SQL that creates a test table and the replication role. The role gets the privileges listed in docs/pacemaker.md. */
 const ROLES = [
   'CREATE ROLE replicator LOGIN REPLICATION;',
   'GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean) TO replicator;',

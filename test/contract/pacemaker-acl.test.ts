@@ -48,10 +48,10 @@ const start = (program: string, ...args: readonly string[]): void => {
   servers.unshift(spawn('setpriv', ['--pdeathsig', 'KILL', '--', program, ...args], { stdio: 'ignore' }));
 };
 
-/** Returns the commands from docs/security.md that set up Pacemaker's ACLs. */
+/** Returns the commands from docs/pacemaker.md that set up Pacemaker's ACLs. */
 function documented(): string {
   const [commands] =
-    /^ {4}cibadmin[^]*?enable-acl.*$/m.exec(readFileSync(packageFile('docs', 'security.md'), 'utf8')) ?? [];
+    /^ {4}cibadmin[^]*?enable-acl.*$/m.exec(readFileSync(packageFile('docs', 'pacemaker.md'), 'utf8')) ?? [];
   assert.ok(commands !== undefined);
   return commands.replace('id="USER"', 'id="pgcm"');
 }
@@ -78,7 +78,7 @@ before(async () => {
 // pacemakerd's child daemons are killed when the test environment is torn down.
 after(() => servers.forEach((server) => server.kill('SIGKILL')));
 
-it('the Pacemaker ACL role from docs/security.md has the documented rights, and cannot create resources', async () => {
+it('the Pacemaker ACL role from docs/pacemaker.md has the documented rights, and cannot create resources', async () => {
   const node = hostname();
   const move = `<rsc_location id="pgcm-x" rsc="msPostgresql" role="Promoted" node="${node}" score="INFINITY"/>`;
   await asPgcm('cibadmin', '--create', '--scope', 'constraints', '--xml-text', move);
@@ -98,7 +98,7 @@ it('the Pacemaker ACL role from docs/security.md has the documented rights, and 
   await asPgcm('attrd_updater', '--name', 'master-other', '--update=-INFINITY');
   const hasScore = async (): Promise<boolean> =>
     /master-other.*-INFINITY/.test(await run('cibadmin', '--query', '--scope', 'status'));
-  // Pacemaker 2 stores the score. Pacemaker 3 refuses it if ACLs restrict the user, and docs/security.md warns about
+  // Pacemaker 2 stores the score. Pacemaker 3 refuses it if ACLs restrict the user, and docs/pacemaker.md warns about
   // this problem. If a later version of Pacemaker accepts the score, remove the warning.
   const isRefused = (): boolean =>
     readFileSync('/var/log/pacemaker/pacemaker.log', 'utf8').includes('Could not write master-other');

@@ -7,6 +7,7 @@ import type { ControlFile, TimelineSwitch } from '../../src/domain/postgres.js';
 import { readControlFile } from '../../src/postgres/server/control-file.js';
 import { readLocalHistory, readPrimaryHistory } from '../../src/postgres/server/timeline-history.js';
 import { eventually } from '../support/eventually.js';
+import { blocksIn, sectionOf } from '../support/manual.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 export const onlyInFullRun =
@@ -108,7 +109,7 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
     assert.deepEqual(await readPrimaryHistory(options(standby, 'pgcm'), never), expected);
     await assert.rejects(
       readPrimaryHistory(options(standby, 'plain'), never),
-      (e) => hasCode(e, 'refused') && /pgcm\.timeline_history\(\).*docs\/manual\.md/.test(e.message),
+      (e) => hasCode(e, 'refused') && /pgcm\.timeline_history\(\).*docs\/manual-setup\.md/.test(e.message),
     );
   });
 
@@ -141,17 +142,10 @@ describe('how pgcm finds out whether an old primary has diverged', () => {
   });
 });
 
-/** The SQL that creates pgcm.timeline_history(), as in docs/manual.md and docker/make-seed. */
-const timelineHistoryFunction = [
-  'CREATE SCHEMA pgcm',
-  `CREATE FUNCTION pgcm.timeline_history() RETURNS text
-     LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-     AS $$ SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history',
-                               0, 1000000, true) $$`,
-  'REVOKE ALL ON FUNCTION pgcm.timeline_history() FROM PUBLIC',
-  'GRANT USAGE ON SCHEMA pgcm TO pgcm',
-  'GRANT EXECUTE ON FUNCTION pgcm.timeline_history() TO pgcm',
-];
+/** The SQL of the manual that creates pgcm.timeline_history(). The tests create the role themselves. */
+const [, ...timelineHistoryFunction] = (
+  blocksIn(sectionOf('docs/manual-setup.md', 'The role for supervise'))[0] ?? ''
+).split(';\n');
 
 async function sql(server: PostgresServer, statement: string): Promise<readonly Record<string, unknown>[]> {
   const client = await server.connect();

@@ -54,7 +54,7 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
            GRANT pg_checkpoint TO checkpoints;
          END IF;
        END $$`,
-      // The role `pgcm` gets the privileges that docs/manual.md lists, except pg_checkpoint. The roles `plain` and
+      // The role `pgcm` gets the privileges in docs/manual-setup.md, except pg_checkpoint. The roles `plain` and
       // `app` can only log in.
       'CREATE ROLE pgcm LOGIN IN ROLE pg_monitor, pg_signal_backend',
       'CREATE ROLE plain LOGIN',

@@ -19,7 +19,7 @@ import { receiveWal, type WalReceiver } from './wal-receiver.js';
 const KEY = '/pgcm/entitlement';
 
 /**
- * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/agent.md):
+ * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/architecture.md):
  * - The record: a key in etcd. It names the primary, its timeline, and the members that may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted. From then on, commits wait for this standby.
  * - The barrier: a value of `synchronous_standby_names` that no standby can fulfil. While it is set, all commits wait.
@@ -297,7 +297,7 @@ describe('the replication manager with real servers', () => {
     assert.equal((await record()).counter, 2);
   });
 
-  it('works as a non-superuser with the privileges listed in docs/manual.md', async () => {
+  it('works as a non-superuser with the privileges listed in docs/pacemaker.md', async () => {
     await client.query(`CREATE ROLE pgcm_replication LOGIN IN ROLE pg_monitor, pg_signal_backend;
       GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pgcm_replication;
       GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pgcm_replication`);

@@ -21,7 +21,7 @@ const SECOND = '127.0.0.2';
 const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 
 /**
- * This is the setup from docs/manual.md. Each PgBouncer has its own config file, with an %include of the file that pgcm
+ * As in docs/manual-setup.md, each PgBouncer has its own config file, with an %include of the file that pgcm
  * writes. The included file contains only [databases]. It must not have a [pgbouncer] section, because PgBouncer would
  * then read two such sections. The second one would reset the settings of the first one to their defaults.
  */

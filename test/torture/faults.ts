@@ -21,7 +21,7 @@ export async function startFault(
 ): Promise<ActiveFault | undefined> {
   const { kind } = fault;
   const [draw = 0] = fault.draws;
-  // docs/torture.md describes each kind of fault. In these names, "power" means a power loss.
+  // In these names, "power" means a power loss.
   switch (kind) {
     case 'power primary':
       return cutPower(site, [await site.primary()], fault);

@@ -1,27 +1,37 @@
 import { Random } from './random.js';
 
 /**
- * When the administrator can make each kind of mistake. docs/torture.md describes the kinds.
+ * When the administrator can make each kind of mistake.
  * - start: once, at the start of the run
  * - before: right before a storm, while the cluster is healthy
  * - any: before a storm, or in the middle of it
  * - after: when the cluster has recovered from a storm
  */
 const moments = {
+  // All nodes get one WAL archive, and the test takes a base backup.
   archive: 'start',
+  // Each member gets its own work_mem with ALTER SYSTEM.
   'own setting': 'start',
+  // postgresql.conf gets an unknown name, a wrong value or a syntax error. The test corrects it later.
   typo: 'any',
+  // max_connections or a related limit changes. The value takes effect when a fault restarts the member.
   'raised limit': 'any',
   'lowered limit': 'any',
+  // postgresql.conf gets a recovery target, and the test creates restore points with its name.
   'recovery target': 'any',
+  // ALTER SYSTEM RESET removes all settings of a standby, or one of pgcm's settings.
   // In a storm, the standby could be promoted at the same moment. These two would then switch off synchronous
   // replication on a primary, and nothing could protect its commits.
   'reset all': 'before',
   'reset setting': 'before',
+  // pg_wal_replay_pause() on a standby.
   'paused replay': 'any',
+  // hot_standby_feedback = on, on all members.
   'standby feedback': 'any',
+  // A write transaction with 100 savepoints stays open across a checkpoint.
   savepoints: 'any',
   'savepoints and cold start': 'after',
+  // Both commands of the archive are slow, or fail, while the primary fills up to six WAL files.
   'slow archive': 'any',
   'failing archive': 'any',
 } as const;

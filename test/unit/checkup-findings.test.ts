@@ -492,7 +492,7 @@ describe('the findings from the checkups of the members', () => {
     );
     assert.doesNotMatch(
       [...status, ...switchover].map(describeFinding).join('\n'),
-      /cluster manager|PGSQL|manual\.md/,
+      /cluster manager|PGSQL|manual-setup\.md/,
     );
   });
 });

@@ -1,21 +1,35 @@
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { describe, it } from 'node:test';
+import { parse } from 'smol-toml';
+import { parseCommandLine } from '../../src/cli/parse.js';
+import { usages } from '../../src/cli/usage.js';
+import { commandNames, declaration, isOptionName } from '../../src/config/options.js';
+import { fromFlags } from '../../src/config/sources.js';
 import { packageFile } from '../../src/util/package-root.js';
+import { blocksIn, headingsIn, linesOf, sectionOf, spansIn, textOf } from '../support/manual.js';
 
 const root = packageFile('.');
-const documents = [
-  ...['README.md', 'SECURITY.md', 'CHANGELOG.md', 'docker/README.md'],
-  ...(readdirSync(packageFile('docs'), { recursive: true }) as string[]).map((name) => join('docs', name)),
-].filter((name) => name.endsWith('.md'));
 
-const textOf = (name: string): string => readFileSync(join(root, name), 'utf8');
+function filesIn(folder: string): readonly string[] {
+  const names = readdirSync(packageFile(folder), { recursive: true }) as string[];
+  return names.map((name) => join(folder, name)).filter((name) => statSync(join(root, name)).isFile());
+}
+
+const pages = filesIn('docs');
+const documents = [
+  'README.md',
+  'CONTRIBUTING.md',
+  'SECURITY.md',
+  'CHANGELOG.md',
+  'docker/README.md',
+  ...pages,
+];
 
 /** The anchors that GitHub creates for the headings of a document. */
 function anchorsOf(name: string): readonly string[] {
-  const text = textOf(name).replace(/^```[^]*?^```/gm, '');
-  return [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
+  return headingsIn(textOf(name)).map((heading) =>
     heading
       .toLowerCase()
       .replace(/[^\p{L}\p{N}_ -]/gu, '')
@@ -47,16 +61,107 @@ describe('the documentation', () => {
     assert.deepEqual(dead, []);
   });
 
-  it('has every document in its index', () => {
-    const linked = new Set(linksOf('docs/README.md').map(({ file }) => file));
-    const missing = documents.filter((name) => name.startsWith('docs/') && name !== 'docs/README.md');
+  it('has every page and section that a message or a comment names', () => {
+    const folders =
+      'agent bench demo docker docs package playground scripts src systemd templates test'.split(' ');
+    // The templates of earlier releases stay as they were released.
+    const files = folders.flatMap(filesIn).filter((name) => !name.startsWith('templates/released/'));
+    const dead = files.flatMap((name) =>
+      [...textOf(name).matchAll(/(?:"([^"\n]+)" in )?(?<![\w/])(docs\/[\w/-]+\.md)/g)]
+        .filter(([, heading, page = '']) => {
+          return (
+            !pages.includes(page) || (heading !== undefined && !headingsIn(textOf(page)).includes(heading))
+          );
+        })
+        .map(([reference]) => `${name}: ${reference}`),
+    );
+    assert.deepEqual(dead, []);
+  });
+
+  it('has every page in the README', () => {
+    const linked = new Set(linksOf('README.md').map(({ file }) => file));
     assert.deepEqual(
-      missing.filter((name) => !linked.has(name)),
+      pages.filter((name) => !linked.has(name)),
       [],
     );
   });
 
-  it('begins with a README of at most 150 lines', () => {
-    assert.ok(textOf('README.md').split('\n').length <= 151);
+  it("shows how to try, test and install pgcm on the README's first screen", () => {
+    const lines = textOf('README.md').split('\n');
+    assert.match(lines.slice(0, 24).join('\n'), /npm run demo[^]*npm test[^]*pgcm init[^]*pgcm join/);
+    assert.ok(lines.length <= 100);
+  });
+
+  it("takes the README's figures from the benchmarks", () => {
+    const figures = sectionOf('README.md', 'Figures').match(/\d+\.\d+ s\b/g) ?? [];
+    assert.notEqual(figures.length, 0);
+    assert.deepEqual(
+      figures.filter((figure) => !textOf('docs/benchmarks.md').includes(figure)),
+      [],
+    );
+  });
+});
+
+/** The arguments of each call of pgcm in a line for the shell. */
+function callsIn(line: string): readonly (readonly string[])[] {
+  const start = /(?:^|&& |\| |; |-- |sudo |npx |(?<!-)exec \w+ )pgcm ([^|&;<>]*?)(?= \d?[|&;<>]|;|$)/g;
+  return [...line.matchAll(start)].map(([, words = '']) => words.trim().split(/ +/));
+}
+
+const placeholders = new Map([
+  ['ADDRESS', '10.0.0.100'],
+  ['COMMAND', 'status'],
+]);
+
+function mistakesIn(words: readonly string[]): readonly string[] {
+  const invocation = parseCommandLine(words.map((word) => placeholders.get(word) ?? word));
+  if (invocation.kind !== 'command') return [];
+  const command = commandNames.find((name) => name === invocation.topic);
+  const { candidates, problems } = fromFlags(invocation.flags, command);
+  const values = candidates.flatMap(({ where, reading }) => (reading.ok ? [] : [`${where}: ${reading.why}`]));
+  return [...invocation.problems, ...problems, ...values].map((why) => `pgcm ${words.join(' ')}: ${why}`);
+}
+
+describe('the commands and options in the documentation', () => {
+  const linesIn = (name: string): readonly string[] => blocksIn(textOf(name)).flatMap(linesOf);
+
+  it('are found wherever a shell would run them, and checked', () => {
+    const text =
+      'Run `pgcm\nvip`.\n\n1. Or:\n\n       a$ b && pgcm failover --too pg01 \\\n  --force | c   # pgcm no\n';
+    const lines = [...spansIn(text), ...blocksIn(text.replace('\n  --', '\n        --')).flatMap(linesOf)];
+    assert.deepEqual(lines.flatMap(callsIn), [['vip'], ['failover', '--too', 'pg01', '--force']]);
+    for (const wrong of ['failover --too pg01', 'status --force', 'maintenance of', 'fail-over']) {
+      assert.equal(mistakesIn(wrong.split(' ')).length, 1, wrong);
+    }
+  });
+
+  it('in code blocks and in the help are accepted by pgcm', () => {
+    const examples = Object.values(usages).flatMap((usage) => usage.examples);
+    const calls = [...documents.flatMap(linesIn), ...examples].flatMap(callsIn);
+    assert.ok(calls.length > 60);
+    assert.deepEqual(calls.flatMap(mistakesIn), []);
+  });
+
+  it('in sentences are accepted by pgcm, except that an option may lack its value', () => {
+    const calls = documents.flatMap((name) => spansIn(textOf(name))).flatMap(callsIn);
+    assert.ok(calls.length > 200);
+    assert.deepEqual(
+      calls.flatMap(mistakesIn).filter((mistake) => !mistake.endsWith('the value is missing')),
+      [],
+    );
+  });
+
+  it('in the form of config.toml exist, and accept their values', () => {
+    // The settings of PostgreSQL and PgBouncer have no hyphen in their names.
+    const settings = documents
+      .flatMap((name) => [...linesIn(name), ...spansIn(textOf(name))])
+      .filter((line) => /^[a-z]+(-[a-z]+)+ = /.test(line));
+    assert.ok(settings.length > 30);
+    const isValid = ([name, value]: [string, unknown]): boolean =>
+      isOptionName(name) && declaration(name).kind.readToml(value).ok;
+    assert.deepEqual(
+      settings.filter((line) => !Object.entries(parse(line)).every(isValid)),
+      [],
+    );
   });
 });

@@ -509,7 +509,7 @@ describe('findings', () => {
     ])
       assert.match(wayOut(message) ?? '', /PGSQL\.lock/);
     const missing = wayOut('role "pgcm" does not exist') ?? '';
-    assert.match(missing, /docs\/manual\.md.*postgres-user/);
+    assert.match(missing, /docs\/manual-setup\.md.*postgres-user/);
     assert.doesNotMatch(missing, /PGSQL\.lock/);
   });
 

@@ -30,7 +30,7 @@ describe('the public surface', () => {
       assert.deepEqual(
         lost,
         accepted[release] ?? [],
-        `programs written for this release would break. See docs/compatibility.md. Lost:\n${lost.join('\n')}`,
+        `programs written for this release would break. See CONTRIBUTING.md. Lost:\n${lost.join('\n')}`,
       );
     });
   }

@@ -20,7 +20,7 @@ for (const name of ['proxy', 'supervise'] as const) {
 
     it('mentions no unknown pgcm option in its comments', () => {
       const comments = unit.match(/^#.*/gm)?.join('\n') ?? '';
-      const named = comments.match(/\b[a-z]+(-[a-z]+)+\b/g) ?? [];
+      const named = comments.replace(/docs\/\S+/g, '').match(/\b[a-z]+(-[a-z]+)+\b/g) ?? [];
       const unknown = named.filter((word) => !isOptionName(word) && word !== 'pgcm-proxy');
       assert.deepEqual(unknown, []);
     });
@@ -56,7 +56,7 @@ describe('systemd/patroni.conf', () => {
 });
 
 it('with the systemd drop-ins for Pacemaker, pgcm supervise runs with the groups pgcm and haclient', () => {
-  const guide = readFileSync(packageFile('docs', 'install-agent.md'), 'utf8');
+  const guide = readFileSync(packageFile('docs', 'pacemaker.md'), 'utf8');
   const dropIns = [...guide.matchAll(/systemd\/([a-z]+\.conf)/g)].map(([, name = '']) => name);
   assert.equal(dropIns.length, 2);
   // Combine the files as systemd does: it reads drop-ins in the order of their names, and an empty

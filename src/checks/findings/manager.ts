@@ -54,7 +54,7 @@ function primary(facts: Facts): readonly Finding[] {
   const found = topologyOf(facts)?.primary;
   if (primaries.length === 1 || found?.kind !== 'none') return [];
   const wayOut = isNative(facts)
-    ? 'pgcm status shows what each member waits for; see "If pgcm runs PostgreSQL" in docs/troubleshooting.md'
+    ? 'pgcm status shows what each member waits for; see "A member does not work" in docs/troubleshooting.md'
     : 'check the status of the cluster manager to see what prevents a promotion';
   return [forbids('no-primary', '', `there is no primary: ${found.why}`, wayOut)];
 }

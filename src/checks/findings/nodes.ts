@@ -101,7 +101,7 @@ function wayOutOfPostgres(message: string, native: boolean): string {
   return /ENOENT|ECONNREFUSED/.test(message)
     ? 'PostgreSQL is not running on this node: start it through the cluster manager. If the file PGSQL.lock prevents the ' +
         'start, do not just delete the file. See docs/troubleshooting.md for how to bring this node back'
-    : 'solve the problem that PostgreSQL reports. docs/manual.md describes how to set up the database role for supervise (option postgres-user)';
+    : 'solve the problem that PostgreSQL reports. docs/manual-setup.md describes how to set up the database role for supervise (option postgres-user)';
 }
 
 function inspection(node: NodeFacts): readonly Finding[] {

@@ -24,7 +24,7 @@ export function commitFindings(facts: Facts): readonly Finding[] {
   }
   const why = server?.commitsWait ?? whySilent(postgres);
   if (why !== undefined) {
-    const wayOut = 'start or repair a standby; see "When commits wait" in docs/replication-manager.md';
+    const wayOut = 'start or repair a standby; see "When commits wait" in docs/troubleshooting.md';
     findings.push(forbids('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
   }
   return findings;

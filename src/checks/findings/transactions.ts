@@ -66,7 +66,7 @@ function withoutRole(
     'CHECKPOINT before the pause. In a switchover, clients wait until the old primary has written its ' +
     `changed pages${size}. pgcm also cannot warn of logical slots and unlogged tables, which a switchover loses`;
   const wayOut =
-    'create a PostgreSQL role for pgcm as described in docs/manual.md, and set postgres-password-file for supervise';
+    'create a PostgreSQL role for pgcm as described in docs/manual-setup.md, and set postgres-password-file for supervise';
   const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? overridable : notice;
   return [weigh('no-role', node, text, wayOut)];
 }

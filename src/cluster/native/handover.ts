@@ -29,7 +29,7 @@ type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds };
 
 /**
  * Requests a planned switchover, and plays the part of the old primary in it: see "A planned switchover" in
- * docs/native.md. test/model/handover.ts checks the order of the steps.
+ * docs/concepts.md. test/model/handover.ts checks the order of the steps.
  */
 export class Handover implements HandoverControl {
   readonly #options: HandoverOptions;

@@ -100,7 +100,7 @@ const CLAIM_POLL_INTERVAL: Milliseconds = 50;
 
 /**
  * The cluster manager for native clusters, in which pgcm itself runs PostgreSQL. The members coordinate through etcd.
- * docs/native.md explains how.
+ * docs/architecture.md explains how.
  */
 export class Native implements ClusterManager {
   readonly name = 'native';

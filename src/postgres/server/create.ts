@@ -171,7 +171,7 @@ async function requireOwnSchema(connection: Connection, what: string): Promise<v
 }
 
 /**
- * Returns the SQL that creates pgcm's roles and grants their privileges. docs/manual.md explains each privilege. All
+ * Returns the SQL that creates pgcm's roles and grants their privileges. The manual explains each privilege. All
  * statements except for CREATE ROLE are idempotent.
  */
 function roles({ standbyUser, standbyPassword }: ServerOptions, version: number): readonly string[] {

@@ -32,7 +32,7 @@ const FIRST_TIMELINE = 1;
 const UNDEFINED_FUNCTION = '42883';
 const INVALID_SCHEMA = '3F000';
 
-/** An SQL function that returns the timeline history file. docs/manual.md explains how to create the function. */
+/** An SQL function that returns the timeline history file. docs/manual-setup.md explains how to create the function. */
 const HISTORY_FUNCTION = 'pgcm.timeline_history()';
 
 /** Finds that function, unless an ordinary role controls it. Any role with CREATE on the database could have made it. */
@@ -95,7 +95,7 @@ async function historyFile(connection: Connection, timeline: number, what: strin
     throw missingRight(
       what,
       'the database role of pgcm is not allowed to read the timeline history',
-      `create the function ${HISTORY_FUNCTION} on this server, and grant EXECUTE on this function, as docs/manual.md says`,
+      `create the function ${HISTORY_FUNCTION} on this server, and grant EXECUTE on this function, as docs/manual-setup.md says`,
       error,
     );
   }

@@ -16,7 +16,9 @@ export interface ExecOptions {
   /** The program is killed if its stdout or its stderr exceeds this many characters. */
   readonly maxOutput?: number;
   /** Text to send to the program's standard input. */
-  readonly input?: string;
+  readonly input?: string | Buffer;
+  /** The encoding of stdout. With `latin1`, Buffer.from(stdout, 'latin1') gives the exact bytes. Default: `utf8`. */
+  readonly encoding?: 'utf8' | 'latin1';
   /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
   /** Called with each chunk that the program writes to stderr, also if the program is then killed. */
@@ -92,7 +94,8 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
 
     const output = { stdout: '', stderr: '' };
     for (const name of ['stdout', 'stderr'] as const) {
-      pipes[name]?.setEncoding('utf8').on('data', (chunk: string) => {
+      const encoding = name === 'stdout' ? options.encoding : undefined;
+      pipes[name]?.setEncoding(encoding ?? 'utf8').on('data', (chunk: string) => {
         output[name] += chunk;
         if (name === 'stderr') options.onError?.(chunk);
         if (output[name].length > maxOutput) {

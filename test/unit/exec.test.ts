@@ -140,6 +140,12 @@ describe('exec', () => {
     }
   });
 
+  it('passes bytes that are not UTF-8 to a program and back', async () => {
+    const input = Buffer.from([0x4d, 0xfc, 0x0d, 0x0a]);
+    const { stdout } = await exec('cat', [], { ...usual, input, encoding: 'latin1' });
+    assert.deepEqual(Buffer.from(stdout, 'latin1'), input);
+  });
+
   it('kills a program that prints more than maxOutput', async () => {
     await assert.rejects(
       exec('yes', [], { ...usual, maxOutput: 10_000 }),

@@ -53,11 +53,14 @@ export function decodeExactly(bytes: Buffer): string {
   if (isUtf8(bytes)) return bytes.toString('utf8');
   return bytes
     .toString('latin1')
-    .replace(/[\xC2-\xDF][\x80-\xBF]|[\xE0-\xEF][\x80-\xBF]{2}|[\xF0-\xF4][\x80-\xBF]{3}|[\x80-\xFF]/g, (found) => {
-      const part = found.length > 1 ? Buffer.from(found, 'latin1') : undefined;
-      if (part !== undefined && isUtf8(part)) return part.toString('utf8');
-      return found.replace(/[^]/g, (byte) => String.fromCharCode(FOREIGN_BASE + byte.charCodeAt(0)));
-    });
+    .replace(
+      /[\xC2-\xDF][\x80-\xBF]|[\xE0-\xEF][\x80-\xBF]{2}|[\xF0-\xF4][\x80-\xBF]{3}|[\x80-\xFF]/g,
+      (found) => {
+        const part = found.length > 1 ? Buffer.from(found, 'latin1') : undefined;
+        if (part !== undefined && isUtf8(part)) return part.toString('utf8');
+        return found.replace(/[^]/g, (byte) => String.fromCharCode(FOREIGN_BASE + byte.charCodeAt(0)));
+      },
+    );
 }
 
 export function encodeExactly(text: string): Buffer {

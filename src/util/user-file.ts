@@ -93,7 +93,7 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
   try {
     // The size of a pipe is unknown, and a file may grow.
     const chunks: Buffer[] = [];
-    for (let size = 0; size <= limit; ) {
+    for (let size = 0; size <= limit;) {
       signal.throwIfAborted();
       const { buffer, bytesRead } = await file.read(Buffer.alloc(CHUNK), 0, CHUNK, null);
       if (bytesRead === 0) return Buffer.concat(chunks);

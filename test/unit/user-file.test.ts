@@ -14,7 +14,8 @@ const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1');
 const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le');
 
 /** Parts of UTF-8 and UTF-16, with overlong forms, encoded surrogates and characters that are cut off. */
-const PIECES = '61 0a 0d0a 00 fc c3bc c3 e282ac e282 f09f8280 f09f c080 eda080 edb280 f4908080 efbbbf fffe feff';
+const PIECES =
+  '61 0a 0d0a 00 fc c3bc c3 e282ac e282 f09f8280 f09f c080 eda080 edb280 f4908080 efbbbf fffe feff';
 
 const anyBytes = (draw: Draw): Buffer => Buffer.from(draw.text(12, PIECES.split(' ')), 'hex');
 

@@ -9,7 +9,7 @@ Benchmarks
   switchover  How long must clients wait while \`pgcm failover\` moves the primary?
   loss        How long must clients wait when the primary or its synchronous standby fails?
   peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
-              Markdown. docs/peers.md explains how each cluster is set up.
+              Markdown. docs/benchmarks.md explains how each cluster is set up.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?

@@ -1,4 +1,5 @@
 import type { Address } from '../../domain/address.js';
+import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -20,6 +21,7 @@ export interface EtcdLeaderOptions {
     wish: { readonly avoid: readonly Address[]; readonly onlyIfBetter: boolean },
   ) => Promise<string | undefined>;
   readonly log: Log;
+  readonly interval?: Milliseconds;
 }
 
 const INTERVAL: Milliseconds = 5_000;
@@ -33,6 +35,7 @@ const INTERVAL: Milliseconds = 5_000;
 export class EtcdLeader implements Service {
   readonly name = 'preparing etcd for the loss of the primary';
   readonly #options: EtcdLeaderOptions;
+  #hasWarned = false;
 
   constructor(options: EtcdLeaderOptions) {
     this.#options = options;
@@ -40,15 +43,29 @@ export class EtcdLeader implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
-    while ((await sleep(INTERVAL, signal)) === 'elapsed') {
+    while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed') {
       const primary = currentPrimary();
       await chooseEtcdMember(primary?.address, signal);
       const needed = this.#options.needed();
       const isPrimary = primary?.name === member;
       if (!isPrimary && !needed.some(({ name }) => name === member)) continue;
       const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
-      const leader = await moveLeader(signal, wish).catch(() => undefined);
+      const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
       if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
     }
+  }
+
+  /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */
+  #onFailure(thrown: unknown): undefined {
+    const error = describeError(thrown);
+    if (this.#hasWarned || !error.includes('permission denied')) return undefined;
+    this.#hasWarned = true;
+    this.#options.log.warn(
+      events.configWarning,
+      { option: 'etcd-user', error },
+      `pgcm may not move the etcd leader away from ${this.#options.member}, so a failover may have to wait for an ` +
+        'election in etcd. Newer versions of etcd allow this only for the role root: etcdctl user grant-role USER root',
+    );
+    return undefined;
   }
 }

@@ -8,7 +8,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
-import { answers, moveLeader, requireLeader, type LeaderWish } from './leader.js';
+import { answers, moveLeader, requireLeader, standingOf, type LeaderWish } from './leader.js';
 import { Member, type Limits } from './member.js';
 import { hostOf, Members } from './members.js';
 import { ReadTogether } from './read-together.js';
@@ -272,9 +272,11 @@ export class Etcd {
     if (!isOwnAddress(hostOf(current))) return undefined;
     // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: that method
     // records every answer in `heardAt`, which would wrongly suggest that etcd works.
-    const allAnswer = async (): Promise<boolean> =>
-      (await this.silentMembers(this.timeout, signal)).length === 0;
-    return moveLeader(current, { signal, timeout: this.timeout }, wish, allAnswer);
+    const limits = { signal, timeout: this.timeout };
+    return moveLeader(current, limits, wish, {
+      allAnswer: async () => (await this.silentMembers(this.timeout, signal)).length === 0,
+      standings: (urls) => this.#members.askAll(urls, (member) => standingOf(member, limits)),
+    });
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */

@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import { ClusterClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
-import { MemberFailure } from './failure.js';
+import { isDenied, MemberFailure } from './failure.js';
 import type { Limits, Member } from './member.js';
 
 /**
@@ -16,10 +16,28 @@ export async function answers(member: Member, limits: Limits): Promise<void> {
  * caller that it can safely retry on another etcd member.
  */
 export async function requireLeader(member: Member, limits: Limits): Promise<void> {
-  const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
-  if (leader !== header.member_id) {
+  const { id, leader } = await standingOf(member, limits);
+  if (leader !== id) {
     throw new MemberFailure('not-sent', member.url, 'this member is not the leader');
   }
+}
+
+/** The ID of this member, and of the member that it takes for the leader. */
+export async function standingOf(member: Member, limits: Limits): Promise<Standing> {
+  const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
+  return { id: header.member_id, leader };
+}
+
+export interface Standing {
+  readonly id: string;
+  readonly leader: string;
+}
+
+/** Questions to the other members. A transfer to a dead member blocks writes for an election timeout. */
+export interface OtherMembers {
+  allAnswer(): Promise<boolean>;
+  /** Asks the configured members, and those at these URLs. Leaves out whoever does not answer. */
+  standings(urls: readonly string[]): Promise<readonly Standing[]>;
 }
 
 /** Where the leader of etcd should go. The entries are IP addresses. */
@@ -32,14 +50,14 @@ export interface LeaderWish {
 
 /**
  * If `member` is the etcd leader, transfers leadership to another member.
- * @param allAnswer tells whether every member of etcd answers. A transfer to a dead member blocks writes for a while.
  * @returns the name of the new leader, or undefined if `member` was not the leader or no other member can take over
+ * @throws MemberFailure also if the etcd user may not move the leader
  */
 export async function moveLeader(
   member: Member,
   limits: Limits,
   { avoid, onlyIfBetter }: LeaderWish,
-  allAnswer: () => Promise<boolean>,
+  others: OtherMembers,
 ): Promise<string | undefined> {
   const caller = member.within(limits);
   const maintenance = new MaintenanceClient(caller);
@@ -51,16 +69,21 @@ export async function moveLeader(
     return hosts.some((host) => isIP(host) !== 0) && !hosts.some((host) => avoid.includes(host));
   };
   const better = members.filter(isBetter);
-  if (onlyIfBetter && (better.length === 0 || !(await allAnswer()))) return undefined;
-  for (const { ID, name } of onlyIfBetter ? better : new Set([...better, ...members])) {
-    // An empty name means that the member has never started, so it cannot become the leader.
-    if (ID === leader || name === '') continue;
+  if (onlyIfBetter && (better.length === 0 || !(await others.allAnswer()))) return undefined;
+  const candidates = [...(onlyIfBetter ? better : new Set([...better, ...members]))].filter(
+    ({ ID, isLearner }) => ID !== leader && !isLearner,
+  );
+  if (candidates.length === 0) return undefined;
+  const standings = await others.standings(candidates.flatMap(({ clientURLs }) => clientURLs));
+  for (const { ID, name } of candidates) {
+    // A member that is cut off still answers, but no longer knows the leader.
+    if (!standings.some((one) => one.id === ID && one.leader === leader)) continue;
     try {
       await maintenance.moveLeader({ targetID: ID });
       return name;
     } catch (error) {
-      // This candidate is down, or is not eligible to be the leader yet. Try the next one.
-      if (!(error instanceof MemberFailure)) throw error;
+      if (!(error instanceof MemberFailure) || isDenied(error)) throw error;
+      // This candidate has just gone down, or cannot be the leader yet. Try the next one.
     }
   }
   return undefined;

@@ -132,6 +132,22 @@ export class Members {
     return answers.flat();
   }
 
+  /**
+   * Asks each member, and whoever listens at the `further` URLs.
+   * @returns the answers of those that have answered
+   */
+  async askAll<T>(further: readonly string[], ask: (member: Member) => Promise<T>): Promise<readonly T[]> {
+    // A password that is meant for TLS must not go to a URL without it.
+    const scheme = `${new URL(this.current.url).protocol}//`;
+    const urls = further.filter(
+      (url) => url.startsWith(scheme) && !this.#members.some((one) => one.url === url),
+    );
+    const opened = urls.length === 0 ? [] : this.#open(urls);
+    const results = await Promise.allSettled([...this.#members, ...opened].map(ask));
+    for (const member of opened) member.close();
+    return results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  }
+
   /** The time of the most recent answer from any member, or undefined if none has answered yet. */
   get heardAt(): Milliseconds | undefined {
     return this.#heardAt;

@@ -102,7 +102,7 @@ const sameOnEveryRelease = new RegExp(
     'grpc.*',
     'http-server',
     'init.*',
-    'join-service',
+    'join-(service|files)',
     'native-.*',
     'route-probe',
   ].join('|')})$`,

@@ -36,7 +36,8 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   }
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
   const given = { via, token: parseToken(token), host, system, signal, ...access };
-  const steps = app ? appSteps(given) : databaseSteps(given);
+  let survival = '';
+  const steps = app ? appSteps(given) : databaseSteps(given, (text) => (survival = text));
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   if (config['dry-run']) {
     showPlan(steps, stdout);
@@ -54,7 +55,7 @@ Connect:           psql '${connectionString('localhost')}'
 Move the primary:  pgcm failover
 Add a host:        pgcm token
 
-With three database hosts, the cluster survives the loss of any one host.
+${survival}
 `);
   }
   stdout.write(`\n${await howToConnect(system, signal)}`);

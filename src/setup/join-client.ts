@@ -6,7 +6,7 @@ import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { runWithDeadline } from '../util/deadline.js';
 import { DATABASE_HOST } from './certificates.js';
-import { refusal } from './join-protocol.js';
+import { jsonIn, refusal } from './join-protocol.js';
 import { ports } from './places.js';
 import { isFrom, type Token } from './tokens.js';
 
@@ -70,8 +70,16 @@ export async function ask<T>(
   const { status, text } = await runWithDeadline(`asking ${host}`, TIMEOUT, signal, (on) =>
     post(host, path, JSON.stringify(body), identity, on),
   );
-  const value: unknown = JSON.parse(text);
-  if (status === 200) return answer.parse(value);
+  const value = jsonIn(text);
+  if (status === 200) {
+    const { data, error } = answer.safeParse(value);
+    if (error === undefined) return data;
+    const where = error.issues[0]?.path.join('.') ?? '';
+    throw new PgcmError(
+      'refused',
+      `this host does not understand the answer of ${host}${where && ` (field ${where})`}. Install the same version of pgcm on both hosts`,
+    );
+  }
   const { data } = refusal.safeParse(value);
   throw new PgcmError('refused', `${host} says: ${data?.error ?? `status ${status}`}`);
 }

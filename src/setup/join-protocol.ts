@@ -15,11 +15,38 @@ export const joinRequest = z.discriminatedUnion('kind', [
     /** The major versions of PostgreSQL that are installed on the new host. */
     postgres: z.array(version),
     etcd: version,
+    /** Whether the new host understands `tree` in the answer. Version 0.1.0 does not. */
+    wantsTree: z.boolean().optional(),
   }),
   z.object({ kind: z.literal('app'), id: z.string(), secret: z.string(), name, publicKey: pem }),
 ]);
 
 export type JoinRequest = z.infer<typeof joinRequest>;
+
+/** A path below the folder of postgresql.conf. */
+const innerPath = z
+  .string()
+  .refine((path) => path.split('/').every((part) => !['', '.', '..'].includes(part) && !part.includes('\0')));
+
+/** With `target`, the original is a link that leaves the folder. If the new host lacks that target, it gets a copy. */
+const copied = { path: innerPath, mode: z.number().int().min(0).max(0o777), target: z.string().optional() };
+
+const configEntry = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('file'), ...copied, /** In base64. */ content: z.string() }),
+  z.object({ kind: z.literal('folder'), ...copied }),
+  z.object({ kind: z.literal('link'), path: innerPath, target: z.string() }),
+]);
+
+export type ConfigEntry = z.infer<typeof configEntry>;
+
+const configTree = z.object({
+  /** A folder comes before its content. */
+  entries: z.array(configEntry),
+  /** The absolute paths of further files that PostgreSQL needs. They are not copied. */
+  elsewhere: z.array(z.string()),
+});
+
+export type ConfigTree = z.infer<typeof configTree>;
 
 /**
  * The answer to a new database host. It includes the private key of the CA (`authorityKey`). The host needs this key to
@@ -29,8 +56,10 @@ export const databaseAnswer = z.object({
   authority: pem,
   authorityKey: pem,
   secrets: clusterSecrets,
-  /** The names and contents of the PostgreSQL configuration files that are outside the data directory. */
-  files: z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)?$/), z.string()),
+  /** PostgreSQL's configuration, if it is outside the data directory. */
+  tree: configTree.optional(),
+  /** The names and contents of these files instead, if one of the two hosts runs version 0.1.0. */
+  files: z.record(innerPath, z.string()),
   endpoints,
 });
 
@@ -56,3 +85,12 @@ export const renewRequest = z.object({ publicKey: pem });
 export const renewAnswer = z.object({ certificate: pem, endpoints });
 
 export const refusal = z.object({ error: z.string().max(2_000) });
+
+/** Returns undefined if the text is not JSON. */
+export function jsonIn(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

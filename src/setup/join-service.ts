@@ -1,8 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
-import { readdir, readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { dirname, join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import type { z } from 'zod';
 import { describeError, PgcmError } from '../domain/errors.js';
@@ -12,10 +10,13 @@ import { admitHost } from './admission.js';
 import { appIdentity, isAppIdentity, keyHash } from './app-names.js';
 import { sign, type Authority } from './certificates.js';
 import type { ClusterSecrets } from './cluster-secrets.js';
+import { plainFiles, readConfigTree } from './join-files.js';
 import {
   joinRequest,
+  jsonIn,
   renewRequest,
   type AppAnswer,
+  type ConfigTree,
   type DatabaseAnswer,
   type JoinRequest,
 } from './join-protocol.js';
@@ -107,17 +108,22 @@ async function admit(
 ): Promise<Answer> {
   const { authority, secrets, tokens } = options;
   const { kind, name, publicKey } = request;
+  let tree: ConfigTree = { entries: [], elsewhere: [] };
   await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
-    if (request.kind === 'database') requireVersions(options, request);
+    if (request.kind === 'database') {
+      requireVersions(options, request);
+      tree = await readConfigTree(secrets.place, signal);
+    }
     await admitHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
   });
   const endpoints = await endpointsOf(options, signal);
   const text = `${name} joins as ${kind === 'app' ? 'an application host' : 'a database host'}`;
-  if (kind === 'database') {
-    const files = await configurationFiles(secrets.place.configFile);
+  if (request.kind === 'database') {
+    const files =
+      request.wantsTree === true ? { files: {}, tree } : { files: plainFiles(secrets.place, tree) };
     const body: DatabaseAnswer = {
       ...{ authority: authority.cert, authorityKey: authority.key },
-      ...{ secrets, files, endpoints },
+      ...{ secrets, ...files, endpoints },
     };
     return { text, body };
   }
@@ -132,20 +138,6 @@ async function admit(
     endpoints,
   };
   return { text, body };
-}
-
-/**
- * Reads the PostgreSQL configuration files that a new database host needs.
- *
- * `configFile` is the path of postgresql.conf. It is '' if the configuration is inside the data directory. Then the
- * result is empty, because the new host gets a copy of the data directory anyway.
- */
-async function configurationFiles(configFile: string): Promise<DatabaseAnswer['files']> {
-  if (configFile === '') return {};
-  const folder = dirname(configFile);
-  const names = (await readdir(folder, { recursive: true })).filter((name) => name.endsWith('.conf'));
-  const read = names.map(async (name) => [name, await readFile(join(folder, name), 'utf8')] as const);
-  return Object.fromEntries(await Promise.all(read));
 }
 
 /**
@@ -213,13 +205,7 @@ async function endpointsOf(
 }
 
 function parse<T>(shape: z.ZodType<T>, text: string): T {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    value = undefined;
-  }
-  const { success, data } = shape.safeParse(value);
+  const { success, data } = shape.safeParse(jsonIn(text));
   if (success) return data;
   throw new PgcmError(
     'forbidden',

@@ -1,23 +1,23 @@
-import { dirname, join } from 'node:path';
 import type { z } from 'zod';
 import { PgcmError } from '../domain/errors.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { startBouncer, waitForProxy } from './bouncer.js';
 import { publicKeyOf } from './certificates.js';
-import type { Place } from './cluster-secrets.js';
 import { appHostConfig, clientUrl, etcdAccess } from './configuration.js';
 import { acceptHosts, configureDatabaseHost, writeAppPassfile } from './database-host.js';
-import { answers, joinEtcd, reading, stopDebiansEtcd, withEtcd } from './etcd.js';
+import { answers, reading, stopDebiansEtcd, withEtcd } from './etcd.js';
+import { joinEtcd, survivalNote } from './etcd-members.js';
 import { installedEtcd, installedPostgres } from './host.js';
 import { ownKey, signOwnCertificate } from './identity.js';
 import type { InitOptions } from './init.js';
 import { ask, findAuthority } from './join-client.js';
+import { copyConfiguration, requireFilesElsewhere } from './join-copy.js';
 import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';
 import { wasRemoved } from './leave.js';
 import { places } from './places.js';
 import { startSupervise, waitForCopy } from './postgres.js';
 import type { Step } from './steps.js';
-import { groupReadable, worldReadable, type System } from './system.js';
+import { groupReadable, worldReadable } from './system.js';
 import type { Token } from './tokens.js';
 
 export interface JoinOptions extends InitOptions {
@@ -46,8 +46,11 @@ async function askToJoin<T extends { readonly endpoints: readonly string[] }>(
   );
 }
 
-/** The steps of `pgcm join` on a database host. */
-export function databaseSteps(given: JoinOptions): readonly Step[] {
+/**
+ * The steps of `pgcm join` on a database host.
+ * @param note receives a sentence for the end of the output
+ */
+export function databaseSteps(given: JoinOptions, note: (text: string) => void): readonly Step[] {
   const { via, host, system, log, signal, externalEtcd } = given;
   let cluster: DatabaseAnswer | undefined;
   let runsEtcd = false;
@@ -66,8 +69,14 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
             'etcd is missing on this host. Run: apt install etcd-server etcd-client',
           );
         }
-        const request = { kind: 'database', postgres: await installedPostgres(), etcd: etcd ?? '0' };
+        const request = {
+          kind: 'database',
+          postgres: await installedPostgres(),
+          etcd: etcd ?? '0',
+          wantsTree: true,
+        };
         cluster = await askToJoin(given, request, databaseAnswer);
+        await requireFilesElsewhere(cluster, via);
         const { authority, authorityKey } = cluster;
         await signOwnCertificate(system, { cert: authority, key: authorityKey }, host, signal);
       },
@@ -91,10 +100,10 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
     },
     {
       what: `write the configuration to ${places.config}`,
-      run: async () => {
-        const { secrets, endpoints, files } = joined();
+      run: async (report) => {
+        const { secrets, endpoints } = joined();
         const own = runsEtcd ? [clientUrl(host.address)] : [];
-        await copyConfiguration(system, secrets.place, files);
+        await copyConfiguration(system, joined(), report);
         const created = etcdAccess([...new Set([...own, ...endpoints])]);
         await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? created);
       },
@@ -113,29 +122,12 @@ export function databaseSteps(given: JoinOptions): readonly Step[] {
       run: async () => {
         await startBouncer(system, 'database', joined().secrets.place.port, signal);
         await waitForProxy(joined().endpoints, given);
+        const isExternalEtcd = externalEtcd !== undefined;
+        note(await withEtcd(joined().endpoints, given, (etcd) => survivalNote(etcd, isExternalEtcd, signal)));
       },
     },
     { what: 'let other hosts join through this host, too', run: () => acceptHosts(system) },
   ];
-}
-
-/**
- * Copies PostgreSQL's configuration files to this host, keeping their paths. This is needed only if `pgcm init` took
- * over an existing server whose configuration is outside the data directory.
- */
-async function copyConfiguration(
-  system: System,
-  { configFile }: Place,
-  files: DatabaseAnswer['files'],
-): Promise<void> {
-  if (configFile === '') return;
-  const folder = dirname(configFile);
-  const access = { owner: 'postgres:postgres', mode: 0o755 };
-  // conf.d must exist even if it is empty, because Debian's postgresql.conf names it in include_dir.
-  for (const path of [folder, join(folder, 'conf.d')]) await system.folder(path, access);
-  for (const [name, content] of Object.entries(files)) {
-    await system.create(join(folder, name), content, { ...access, mode: 0o640 });
-  }
 }
 
 /** The steps of `pgcm join --app`. */

@@ -5,6 +5,7 @@ import { EtcdAdmin } from '../etcd/admin.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed, keylessIdentity, nameIn } from './app-names.js';
 import { reading } from './etcd.js';
+import { dropAbandoned } from './etcd-members.js';
 import { forget, requireOtherPrimary, type LeaveOptions } from './leave.js';
 import { hostStore, readRoster } from './roster.js';
 
@@ -54,6 +55,7 @@ export async function removeHost(given: LeaveOptions): Promise<Removed> {
       `there is no host ${name}. These hosts belong to the cluster: ${known}${anyway}`,
     );
   }
+  if (isDatabase && !isExternalEtcd) await dropAbandoned(etcd, signal);
   await forget(given);
   return 'whole';
 }

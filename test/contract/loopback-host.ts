@@ -1,0 +1,90 @@
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Host } from '../../src/setup/host.js';
+import type { InitOptions } from '../../src/setup/init.js';
+import { places } from '../../src/setup/places.js';
+import { System, type Access, type RunOptions } from '../../src/setup/system.js';
+import { packageFile } from '../../src/util/package-root.js';
+import { FakeLog } from '../fakes/log.js';
+import { forever } from './etcd-support.js';
+
+/**
+ * A host for the setup code, on a loopback address. Its files are in a temporary folder. Instead of systemd, it runs a
+ * real etcd with the settings of pgcm-etcd.service.
+ */
+export class LoopbackHost extends System {
+  readonly host: Host;
+  readonly #root = mkdtempSync(join(tmpdir(), 'pgcm-host-'));
+  #etcd: ChildProcess | undefined;
+  /** Runs instead of the next start of etcd. */
+  insteadOfStart: (() => Promise<void>) | undefined;
+
+  constructor(name: string, address: string) {
+    super(forever);
+    this.host = { name, address };
+  }
+
+  get options(): InitOptions {
+    return { host: this.host, system: this, log: new FakeLog(), signal: forever, externalEtcd: undefined };
+  }
+
+  /** Where a file of this host really is. */
+  path(path: string): string {
+    return /^\/(etc|var|run)\//.test(path) ? join(this.#root, path) : path;
+  }
+
+  override read(path: string): Promise<string | undefined> {
+    return super.read(this.path(path));
+  }
+
+  override write(path: string, content: string | Buffer, access: Access): Promise<boolean> {
+    return super.write(this.path(path), content, access);
+  }
+
+  override async run(program: string, args: readonly string[], options?: RunOptions): Promise<string> {
+    if (program === 'systemctl' && args.includes('disable')) await this.killEtcd();
+    if (program === 'systemctl' || program === 'chown') return '';
+    return super.run(
+      program,
+      args.map((arg) => this.path(arg)),
+      options,
+    );
+  }
+
+  override succeeds(program: string, args: readonly string[]): Promise<boolean> {
+    return this.run(program, args).then(() => true, () => false); // oxfmt-ignore
+  }
+
+  override async enable(): Promise<void> {
+    const instead = this.insteadOfStart;
+    this.insteadOfStart = undefined;
+    if (instead !== undefined) return instead();
+    if (this.#etcd !== undefined) return;
+    const unit = readFileSync(packageFile('systemd', 'pgcm-etcd.service'), 'utf8');
+    const text = `${unit.replaceAll('\nEnvironment=', '\n')}${await this.read(places.etcdSettings)}`;
+    const settings = [...text.matchAll(/^(ETCD_\w+)=(.*)$/gm)].map(
+      ([, name = '', value = '']): [string, string] => [
+        name,
+        this.path(value).replace('0.0.0.0', this.host.address),
+      ],
+    );
+    const env = { PATH: process.env['PATH'], ...Object.fromEntries(settings) };
+    this.#etcd = spawn('setpriv', ['--pdeathsig', 'KILL', 'etcd'], { env, stdio: 'ignore' });
+  }
+
+  async killEtcd(): Promise<void> {
+    const etcd = this.#etcd;
+    this.#etcd = undefined;
+    if (etcd?.exitCode !== null || etcd.signalCode !== null) return;
+    etcd.kill('SIGKILL');
+    await once(etcd, 'exit');
+  }
+
+  async remove(): Promise<void> {
+    await this.killEtcd();
+    rmSync(this.#root, { recursive: true });
+  }
+}

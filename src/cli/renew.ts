@@ -1,7 +1,7 @@
 import { EtcdVipStore } from '../etcd/stores/vip-store.js';
 import type { Host } from '../setup/host.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
-import { renew, renewCertificate } from '../setup/renew.js';
+import { renew, renewCertificate, replaceExpired } from '../setup/renew.js';
 import { System } from '../setup/system.js';
 import { followVip } from '../vip/follow.js';
 import { localPorts } from '../vip/ports.js';
@@ -9,17 +9,21 @@ import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 import { requireRoot, thisHost } from './setup.js';
 
-export const run: Command<'renew'> = async ({ config, log, signal, stdout }) => {
+export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout }) => {
   requireRoot('renew');
-  const etcd = await openEtcd(config, log);
   const say = (text: string): void => stdout.write(`${text}\n`);
+  const host = (): Promise<Host> => thisHost(config);
+  const system = new System(signal);
+  // In the configuration file or the environment, `force` is meant for pgcm failover, and the timer would see it too.
+  const isForced = config.force && flags?.has('force') === true;
+  await replaceExpired({ system, host, say, signal });
+  const etcd = await openEtcd(config, log);
   try {
     const isExternalEtcd = externalEtcdSettings(config) !== undefined;
-    const host = (): Promise<Host> => thisHost(config);
-    const given = { system: new System(signal), etcd, isExternalEtcd, host, log, say, signal };
+    const given = { system, etcd, isExternalEtcd, host, log, say, signal };
     // Neither part may keep the other from running.
     const outcomes = [
-      ...(await Promise.allSettled([renew(given)])),
+      ...(await Promise.allSettled([renew({ ...given, isForced })])),
       ...(await Promise.allSettled([
         followVip({
           ...given,

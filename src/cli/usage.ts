@@ -79,6 +79,6 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'replica-fallback',
     ],
   },
-  renew: { examples: ['pgcm renew'], options: [] },
+  renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   'join-service': { examples: ['pgcm join-service'], options: [] },
 };

@@ -1103,10 +1103,11 @@ export const options = {
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover'],
+    commands: ['failover', 'renew'],
     explain:
-      'Proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
-      'never overrides a problem that could cause data loss or split brain.',
+      'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
+      'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
+      'now, but only if force is given as a flag.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),

@@ -108,3 +108,11 @@ export function isRenewalDue(cert: string, now: number): boolean {
   const [from, to] = [Date.parse(validFrom), Date.parse(validTo)];
   return now > to - (to - from) / 3;
 }
+
+export function expiryOf(cert: string): Date {
+  return new Date(new X509Certificate(cert).validTo);
+}
+
+export function commonNameOf(cert: string): string {
+  return /^CN=(.*)/m.exec(new X509Certificate(cert).subject)?.[1] ?? '';
+}

@@ -48,6 +48,7 @@ function databaseSubject({ name, address }: Host): Subject {
  * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
  * key of the certificate authority. An existing certificate is kept until it is due for renewal, or lacks
  * the virtual address.
+ * @param isForced issues a new certificate in any case
  * @returns whether a new certificate was issued
  */
 export async function signOwnCertificate(
@@ -55,8 +56,9 @@ export async function signOwnCertificate(
   authority: Authority,
   host: Host,
   signal: AbortSignal,
+  isForced = false,
 ): Promise<boolean> {
-  const known = await system.read(places.postgresCert);
+  const known = isForced ? undefined : await system.read(places.postgresCert);
   const vip = localVip();
   const hasVip = (cert: string): boolean =>
     vip === undefined || new X509Certificate(cert).checkIP(vip) === vip;

@@ -1,10 +1,12 @@
+import { hostname } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import { EtcdAdmin } from '../etcd/admin.js';
 import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
+import { nameIn } from './app-names.js';
 import { localBouncer } from './bouncer.js';
-import { isRenewalDue, publicKeyOf } from './certificates.js';
+import { commonNameOf, expiryOf, isRenewalDue, publicKeyOf } from './certificates.js';
 import { readSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { withEndpoints } from './configuration.js';
 import { configuredEndpoints } from './endpoints.js';
@@ -22,6 +24,8 @@ export interface Renewal {
   readonly system: System;
   readonly etcd: Etcd;
   readonly isExternalEtcd: boolean;
+  /** Replaces the certificate even if it is not due. */
+  readonly isForced?: boolean;
   readonly log: Log;
   /** Looks up this host's name and address. Called only on database hosts, which sign their own certificates. */
   readonly host: () => Promise<Host>;
@@ -35,12 +39,27 @@ export interface Renewal {
  */
 export async function renew(given: Renewal): Promise<void> {
   const { system, isExternalEtcd } = given;
-  // An expired certificate keeps this host out of etcd. So the renewal must not depend on etcd.
+  // The renewal must not depend on etcd, whose own certificates may have expired.
   const [removal] = await Promise.allSettled([wasRemoved(given, system)]);
   if (removal.status === 'fulfilled' && removal.value) return retire(given);
   const [update] = await Promise.allSettled([isExternalEtcd || updateEtcdEndpoints(given)]);
   await renewCertificate(given);
   if (update.status === 'rejected') throw update.reason;
+}
+
+/**
+ * Lets a database host replace its expired certificate. Call this before connecting to etcd, which would refuse that
+ * certificate for the rest of the run.
+ */
+export async function replaceExpired(
+  given: Pick<Renewal, 'system' | 'host' | 'say' | 'signal'>,
+): Promise<void> {
+  const { system, say, signal } = given;
+  const [authority, cert] = [await readAuthority(system), await system.read(places.cert)];
+  if (authority === undefined || cert === undefined || expiryOf(cert).getTime() > Date.now()) return;
+  await system.write(places.reloadPending, '', worldReadable);
+  await signOwnCertificate(system, authority, await given.host(), signal, true);
+  say('the certificate of this host had expired. The new one is valid for a year');
 }
 
 /** Does what `pgcm leave` does, so that this host no longer has the keys and passwords of the cluster. */
@@ -69,7 +88,7 @@ export async function renewCertificate(given: Renewal): Promise<void> {
   const isNew =
     authority === undefined
       ? await renewThroughService(given)
-      : await signOwnCertificate(system, authority, await given.host(), signal);
+      : await signOwnCertificate(system, authority, await given.host(), signal, given.isForced);
   if (isNew) {
     await system.write(places.reloadPending, '', worldReadable);
     say('this host has a new certificate, which is valid for a year');
@@ -83,16 +102,23 @@ export async function renewCertificate(given: Renewal): Promise<void> {
   // the file stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
   // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
-  if (authority !== undefined) {
-    const { place } = await requireSecrets(system);
-    await sql(system, place.port, 'SELECT pg_reload_conf()');
-  }
+  const reloads = [reloadBouncers(given), ...(authority === undefined ? [] : [reloadPostgres(system)])];
+  for (const result of await Promise.allSettled(reloads))
+    if (result.status === 'rejected') throw result.reason;
+  await system.run('rm', ['-f', places.reloadPending]);
+}
+
+async function reloadPostgres(system: System): Promise<void> {
+  const { place } = await requireSecrets(system);
+  await sql(system, place.port, 'SELECT pg_reload_conf()');
+}
+
+async function reloadBouncers({ system, signal }: Renewal): Promise<void> {
   await (await localBouncer(system)).reload(signal);
   for (const { unit, port } of await configuredEndpoints(signal)) {
     // A stopped PgBouncer loads the certificate when it starts.
     if (await system.isActive(unit)) await (await localBouncer(system, port)).reload(signal);
   }
-  await system.run('rm', ['-f', places.reloadPending]);
 }
 
 async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Promise<void> {
@@ -107,9 +133,29 @@ async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Prom
 /**
  * Renews the certificate of an application host. Asks the database hosts in turn until one issues a new certificate.
  */
-async function renewThroughService({ system, etcd, log, signal }: Renewal): Promise<boolean> {
-  const cert = (await system.read(places.cert)) ?? '';
-  if (!isRenewalDue(cert, Date.now())) return false;
+async function renewThroughService({
+  system,
+  etcd,
+  isForced = false,
+  log,
+  signal,
+}: Renewal): Promise<boolean> {
+  const cert = await system.read(places.cert);
+  if (cert === undefined) {
+    const problem = `cannot renew the certificate of ${hostname()}, because ${places.cert} is missing`;
+    throw new PgcmError(
+      'refused',
+      `${problem}. This command is for hosts that pgcm init or pgcm join has set up`,
+    );
+  }
+  if (!isForced && !isRenewalDue(cert, Date.now())) return false;
+  if (expiryOf(cert).getTime() < Date.now()) {
+    throw new PgcmError(
+      'refused',
+      `the certificate of ${hostname()} expired on ${expiryOf(cert).toISOString().slice(0, 10)}, so the cluster no longer accepts this host. ` +
+        `Run here: pgcm leave. Then run on a database host: pgcm remove ${nameIn(commonNameOf(cert))}, and pgcm token --app, which prints the command to join again`,
+    );
+  }
   const key = await ownKey(system);
   const identity = { ca: (await system.read(places.ca)) ?? '', cert, key };
   let problem: unknown;

@@ -41,7 +41,11 @@ function dependencies(loud) {
   }
   timed('dependencies: npm ci', () => {
     // Without --include=dev, npm would skip the compiler if NODE_ENV is `production`.
-    npm(['ci', '--include=dev', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error']);
+    const flags = ['--include=dev', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error'];
+    // In `npm pack --dry-run` and `npm install --global`, this npm inherits the flags of the outer one.
+    const own = ['--dry-run=false', '--global=false', '--location=project'];
+    // No dependency needs a script, and the script `prepare` may be what is running this function.
+    npm(['ci', ...flags, ...own, '--ignore-scripts']);
     writeFileSync(stamp, wanted);
     giveToOwner(inRepository('node_modules'));
   });
@@ -53,6 +57,7 @@ function build(loud) {
   const inputs = [
     ...['tsconfig.json', 'package-lock.json'].map((file) => inRepository(file)),
     ...['bundle.mjs', 'build-id.mjs'].map((file) => inRepository('scripts', 'lib', file)),
+    inRepository('scripts', 'package', 'modules.mjs'),
     ...filesBesideCode(repository),
     ...typescript,
   ];

@@ -40,13 +40,14 @@ const sources = [
   'agent',
   'dist/pgcm',
   'dist/scripts/package',
+  'docs',
   'package',
   'proto',
   'scripts/package',
   'systemd',
   'templates',
 ];
-const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'package.json', 'package-lock.json'];
+const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'README.md', 'package.json', 'package-lock.json'];
 
 /** @returns the exit status */
 export async function buildPackage(args) {

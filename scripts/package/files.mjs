@@ -7,6 +7,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
@@ -22,11 +23,11 @@ import { librariesInProgram } from './modules.mjs';
  * @returns {import('./copyright.mjs').Part[]} the bundled npm packages, for the copyright file
  */
 export function addProgram(target) {
-  // pgcm reads the definition of etcd's API from the npm package `etcd3`.
-  const etcd = ['package.json', 'proto'].map((name) => `node_modules/etcd3/${name}`);
-  for (const name of ['dist/pgcm', 'proto', 'templates', 'package.json', ...etcd]) {
+  for (const name of ['dist/pgcm', 'proto', 'templates', 'package.json']) {
     cpSync(inRepository(name), join(target, name), { recursive: true });
   }
+  // Debian wants all licences in the copyright file.
+  rmSync(join(target, 'dist/pgcm/LICENSES.txt'));
   return librariesInProgram();
 }
 
@@ -62,6 +63,9 @@ export function addDocuments(root, { version, date, parts, texts }) {
   for (const [name, text] of Object.entries(files)) {
     write(join(root, name), name.endsWith('.gz') ? gzipSync(text, { level: 9 }) : text);
   }
+  // Error messages refer to these pages.
+  for (const name of ['README.md', 'docs'])
+    cpSync(inRepository(name), join(root, 'usr/share/doc/pgcm', name), { recursive: true });
 }
 
 /** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */

@@ -1,31 +1,36 @@
 // Lists the npm packages that pgcm needs at runtime.
 import { readFileSync } from 'node:fs';
-import { basename } from 'node:path';
-import { filesBelow, inRepository } from '../lib/checkout.mjs';
+import { basename, join } from 'node:path';
+import { filesBelow, repository } from '../lib/checkout.mjs';
 
 const isLicence = /^(licen[cs]e|copying|notice)/i;
 
+/** The bundler writes the folders of the bundled npm packages to this file. */
+export const libraryList = 'dist/libraries.json';
+
 /** @returns {import('./copyright.mjs').Part[]} the npm packages that are bundled into dist/pgcm */
-export function librariesInProgram() {
-  const { packages } = JSON.parse(readFileSync(inRepository('package-lock.json'), 'utf8'));
-  return Object.entries(packages)
-    .filter(([folder, { dev, optional }]) => folder !== '' && !dev && !optional)
-    .flatMap(([folder, { version, license }]) => {
-      const files = ownFiles(inRepository(folder));
-      // Skip packages that contain no JavaScript, such as @types/node.
-      if (!files.some((file) => /js$/.test(file))) return [];
-      const texts = files.filter((file) => isLicence.test(basename(file)));
-      return [
-        {
-          name: `${folder.replace(/.*node_modules\//, '')} ${version}`,
-          licence: license,
-          texts: texts.map((file) => inRepository(folder, file)),
-        },
-      ];
-    });
+export function librariesInProgram(checkout = repository) {
+  return JSON.parse(readFileSync(join(checkout, libraryList), 'utf8')).map((name) => {
+    const folder = join(checkout, name);
+    const manifest = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+    const texts = ownFiles(folder).filter((file) => isLicence.test(basename(file)));
+    return {
+      name: `${manifest.name} ${manifest.version}`,
+      licence: manifest.license,
+      texts: texts.map((file) => join(folder, file)),
+    };
+  });
 }
 
-/** Lists the files of a package. Skips nested packages, because package-lock.json lists them separately. */
+/** The licences of the bundled libraries, which must accompany each copy of the program. */
+export function licenceTexts(checkout) {
+  const sections = librariesInProgram(checkout).map(({ name, licence, texts }) =>
+    [`== ${name} (${licence})`, ...texts.map((path) => readFileSync(path, 'utf8').trim())].join('\n\n'),
+  );
+  return `${['The folder libraries/ contains these npm packages.', ...sections].join('\n\n')}\n`;
+}
+
+/** Lists the files of a package. Skips nested packages, because they are listed separately. */
 function ownFiles(folder) {
   return filesBelow(folder)
     .map((file) => file.slice(folder.length + 1))

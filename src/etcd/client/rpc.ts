@@ -1,8 +1,8 @@
-import { createRequire } from 'node:module';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import type { Services } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { packageFile } from '../../util/package-root.js';
 
 export type ServiceName = keyof typeof Services;
 
@@ -19,7 +19,8 @@ type ServiceClient = new (
 const serviceClients = loadServices();
 
 function loadServices(): Readonly<Record<string, ServiceClient>> {
-  const file = createRequire(import.meta.url).resolve('etcd3/proto/rpc.proto');
+  // The build copies these files, so that the program needs no node_modules.
+  const file = packageFile('dist', 'pgcm', 'etcd', 'rpc.proto');
   const loaded = grpc.loadPackageDefinition(
     // Match the TypeScript types of etcd3: int64 values are strings, and fields keep their names from the .proto file.
     loadSync(file, { keepCase: true, longs: String, enums: String, defaults: true, oneofs: true }),

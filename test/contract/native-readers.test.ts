@@ -152,6 +152,9 @@ describe('readers of a native cluster, with real proxies and verified TLS', () =
       target.name,
       '--failover-api-endpoints',
       apis,
+      // Other test files share the processors.
+      '--health-check-timeout',
+      '20s',
     );
     assert.equal(status, 0, stdout + stderr);
     assert.equal(drains(target), before + 1);

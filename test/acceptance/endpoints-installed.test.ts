@@ -18,6 +18,7 @@ import {
 } from './installed-endpoints.js';
 
 export const onlyInFullRun = 'it installs a cluster, and connects 10,000 clients';
+export const needsMachineAlone = '10,000 clients run beside a whole cluster';
 
 const node = '/usr/lib/pgcm/bin/node';
 

@@ -24,6 +24,7 @@ export interface Endpoint {
 export interface ServerConnection {
   /** The process id of the backend. */
   readonly pid: number;
+  readonly user: string;
   readonly database: string;
   /** The application_name of the client that uses this connection, or has used it last. */
   readonly application: string;

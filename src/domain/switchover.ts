@@ -1,6 +1,7 @@
 import type { EndpointState, ProxyBackends } from './endpoints.js';
 import type { BouncerInspection } from './inspection.js';
 import type { Revision } from './route.js';
+import type { PooledTool } from './session-use.js';
 import type { Milliseconds } from './time.js';
 
 /*
@@ -96,10 +97,12 @@ export interface ProxyState {
   /** Set once the clients that a switchover had paused have been served. */
   readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];
-  /** Older versions omit the next three fields. */
+  /** Older versions omit the next four fields. */
   readonly endpoints?: readonly EndpointState[] | undefined;
   /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
   readonly backends?: ProxyBackends | undefined;
+  /** The dumps and restores that have recently used a pooled endpoint. */
+  readonly pooledTools?: readonly PooledTool[] | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
   /** The current error, or an empty string if there is none. */

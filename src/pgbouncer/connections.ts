@@ -28,6 +28,7 @@ export class PgBouncerConnections implements ServerConnections {
     return rows
       .map((row) => ({
         pid: Number(row['remote_pid']),
+        user: textOf(row, 'user'),
         database: textOf(row, 'database'),
         application: textOf(row, 'application_name'),
         isLinked: textOf(row, 'link') !== '',

@@ -203,6 +203,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     follows,
     endpoints: others.states,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
+    pooledTools: pooled?.tools,
     timeout,
   });
   const control = new ProxyControl({

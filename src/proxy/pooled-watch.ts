@@ -1,8 +1,10 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { ServerConnection, ServerConnections } from '../domain/endpoints.js';
-import { DUMP_TOOLS } from '../domain/session-use.js';
+import { DUMP_TOOLS, type PooledTool } from '../domain/session-use.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
+import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
@@ -19,6 +21,10 @@ export interface PooledWatchOptions {
 /** pg_dump changes its settings, and then begins one long transaction. This is ample time for the first part. */
 const SETTLE_TIME: Milliseconds = 100;
 
+/** A dump has often ended by the time that somebody asks why clients had errors. */
+const REMEMBERED_FOR: Milliseconds = 3_600_000;
+const MOST_REMEMBERED = 10;
+
 /**
  * Watches the connections of the pooled PgBouncers to PostgreSQL.
  *
@@ -29,6 +35,9 @@ export class PooledWatch implements Service {
   readonly name = 'pooled connections';
   /** The process ids of the backends. */
   readonly backends = new Latest<readonly number[]>([]);
+  /** The tools that were seen recently, oldest first. */
+  readonly tools = new Latest<readonly PooledTool[]>([]);
+  #seen: readonly { readonly tool: PooledTool; readonly at: Milliseconds }[] = [];
   readonly #options: PooledWatchOptions;
   /** The backends that a tool has used, and whose databases have had a RECONNECT since. */
   #handled = new Set<number>();
@@ -46,6 +55,8 @@ export class PooledWatch implements Service {
       const pids = servers.flat().map(({ pid }) => pid);
       this.#handled = new Set(pids.filter((pid) => this.#handled.has(pid)));
       this.backends.set(pids);
+      this.#seen = this.#seen.filter(({ at }) => monotonic() - at < REMEMBERED_FOR);
+      this.tools.set(this.#seen.map(({ tool }) => tool));
     }
   }
 
@@ -55,7 +66,10 @@ export class PooledWatch implements Service {
       ({ application, pid }) => DUMP_TOOLS.includes(application) && !this.#handled.has(pid),
     );
     if (used.length > 0) await sleep(SETTLE_TIME, signal);
-    for (const [database, { application }] of new Map(used.map((server) => [server.database, server]))) {
+    for (const [database, { user, application }] of new Map(
+      used.map((server) => [server.database, server]),
+    )) {
+      this.#remember({ user, database, application });
       await connections.reconnect(database, signal);
       this.#options.log.warn(
         events.pooledTool,
@@ -65,5 +79,10 @@ export class PooledWatch implements Service {
     }
     for (const { pid } of used) this.#handled.add(pid);
     return servers;
+  }
+
+  #remember(tool: PooledTool): void {
+    const others = this.#seen.filter((seen) => !isDeepStrictEqual(seen.tool, tool));
+    this.#seen = [...others, { tool, at: monotonic() }].slice(-MOST_REMEMBERED);
   }
 }

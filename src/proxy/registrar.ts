@@ -4,6 +4,7 @@ import type { EndpointState, ProxyBackends } from '../domain/endpoints.js';
 import type { HoldState } from '../domain/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/switchover.js';
+import type { PooledTool } from '../domain/session-use.js';
 import type { Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../pgbouncer/pausing/pause-manager.js';
@@ -33,6 +34,7 @@ export interface RegistrarOptions {
   readonly follows: () => PauseScope;
   readonly endpoints?: readonly Latest<EndpointState>[];
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
+  readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
@@ -105,6 +107,7 @@ export class Registrar implements Service {
       hold,
       endpoints = [],
       backends,
+      pooledTools,
       batchDelay = BATCH_DELAY,
     } = this.#options;
     while (!signal.aborted) {
@@ -126,7 +129,7 @@ export class Registrar implements Service {
           hold,
           this.#inspections,
           ...endpoints,
-          ...[backends?.pooled, backends?.sessions].filter((latest) => latest !== undefined),
+          ...[backends?.pooled, backends?.sessions, pooledTools].filter((latest) => latest !== undefined),
         ],
         signal,
       );
@@ -162,6 +165,7 @@ export class Registrar implements Service {
     const inspections = this.#inspections.value;
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
     const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
+    const pooledTools = this.#options.pooledTools?.value ?? [];
     return {
       ...identity,
       route: verified && {
@@ -179,6 +183,7 @@ export class Registrar implements Service {
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
+      ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       error: troubleOf(routes.states.value),
     };

@@ -171,6 +171,11 @@ for (const version of ['new', 'old'] as const) {
       await app.query('COMMIT');
       await eventually(async () => (await valueOf(app, `current_setting('search_path')`)) !== '');
       await dump.query('COMMIT');
+      await dump.end();
+      await eventually(() => host.state?.pooledTools !== undefined);
+      assert.deepEqual(host.state?.pooledTools, [
+        { user: 'postgres', database: 'postgres', application: 'pg_dump' },
+      ]);
     });
 
     if (version === 'old') return;

@@ -135,6 +135,12 @@ describe('pgcm status about the ways to connect', () => {
     assert.deepEqual(others, []);
   });
 
+  it('names a dump through the pooled endpoint after it has ended', async () => {
+    const pooledTools = [{ user: 'app', database: 'shop', application: 'pg_dump' }];
+    const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
+    assert.match(text ?? '', /^notice: pg_dump \(role app, database shop\).* of app01 .*session endpoint/);
+  });
+
   it('says what an old PgBouncer cannot do, and how to upgrade', async () => {
     const [text] = await found(await clusterWith({ preparesStatements: false }), 'prepared-statements');
     assert.match(text ?? '', /^notice: PgBouncer on app01 .*JDBC.*install PgBouncer/);

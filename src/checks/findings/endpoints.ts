@@ -65,6 +65,21 @@ const harms: Readonly<Record<SessionFeature, string>> = {
 
 /** Pooled clients that do something that needs a session. */
 export function needsSessionFindings(facts: Facts): readonly Finding[] {
+  return [...presentUses(facts), ...recentTools(facts)];
+}
+
+function recentTools(facts: Facts): readonly Finding[] {
+  const texts = proxiesOf(facts).flatMap(({ id, pooledTools = [] }) =>
+    pooledTools.map(
+      ({ user, database, application }) =>
+        `${application} (role ${user}, database ${database}) has used the pooled endpoint of ${id} in the last hour. Other clients may have been told that a table does not exist, and a dump may be impossible to restore`,
+    ),
+  );
+  const wayOut = 'run it again through the session endpoint, see docs/connect.md';
+  return texts.slice(0, MOST_NAMED).map((text) => notice('needs-session', '', text, wayOut));
+}
+
+function presentUses(facts: Facts): readonly Finding[] {
   const primary = primaryNode(facts);
   const uses = (primary && checkupOf(primary))?.server?.sessionUses ?? [];
   const pooled = new Set(proxiesOf(facts).flatMap(({ backends }) => backends?.pooled ?? []));

@@ -144,6 +144,15 @@ export const proxyState = new StoredRecord(
           description:
             'The connections of this host to PostgreSQL. Exact during a pause, and otherwise up to 10 s old. Absent if there are none.',
         }),
+      pooled_tools: list(
+        object({
+          user: text(256, 'The role.'),
+          database: text(256, 'The name of the database in PgBouncer.'),
+          application: text(256, 'The program, such as `pg_dump`.'),
+        }),
+        10,
+        'The dumps and restores that have used a pooled endpoint in the last hour. Absent if there are none.',
+      ).optional(),
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
@@ -153,6 +162,7 @@ export const proxyState = new StoredRecord(
     'waits',
     'endpoints',
     'backends',
+    'pooledTools',
     'preparesStatements',
   ),
 );

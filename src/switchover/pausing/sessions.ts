@@ -39,17 +39,19 @@ export async function closeSessions(
   // Leave the move at least half of the time that the pause may last.
   const left = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry / 2 - pausedFor(context);
   const end = monotonic() + Math.min(options.pauseTimeout, left);
-  try {
-    await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT, signal, async (on) => {
-      await request(on);
-      await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
-    });
-    for (const transaction of await untilEnded(context, pids, end, signal)) noteAborted(context, transaction);
-  } catch (error) {
+  const goOn = (error: unknown): readonly OpenTransaction[] => {
     if (signal.aborted) throw error;
-    const text = 'the sessions end with the old primary, even in the middle of a transaction';
+    const text = 'some sessions may end with the old primary, even in the middle of a transaction';
     log.warn(events.sessionsClose, { error: describeError(error) }, text);
-  }
+    return [];
+  };
+  await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT, signal, async (on) => {
+    await request(on);
+    await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
+  }).catch(goOn);
+  // One slow proxy must not cost the open transactions their time, or their place in the report.
+  const aborted = await untilEnded(context, pids, end, signal).catch(goOn);
+  for (const transaction of aborted) noteAborted(context, transaction);
 }
 
 function pausedFor({ pausing }: SwitchoverContext): Milliseconds {

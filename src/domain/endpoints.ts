@@ -45,6 +45,8 @@ export interface SessionControl {
   hold(signal: AbortSignal): Promise<void>;
   /** The process ids of the backends of all sessions. */
   sessions(signal: AbortSignal): Promise<readonly number[]>;
+  /** max_client_conn, if that many clients are connected. */
+  fullAt(signal: AbortSignal): Promise<number | undefined>;
   /** From now on, closes each existing session when it has no open transaction. Call `hold` first. */
   beginClosing(signal: AbortSignal): Promise<void>;
   /** Call this often after `beginClosing`. @returns whether sessions are left to be closed */
@@ -66,4 +68,6 @@ export interface EndpointState {
   readonly name: string;
   /** Empty if the endpoint works. */
   readonly error: string;
+  /** The limit of clients, if the endpoint has reached it. */
+  readonly fullAt?: number | undefined;
 }

@@ -36,6 +36,12 @@ export class PgBouncerConnections implements ServerConnections {
       .filter(({ pid }) => pid > 0);
   }
 
+  /** Includes the clients of the admin console, as max_client_conn does. */
+  async countClients(signal: AbortSignal): Promise<number> {
+    const rows = await this.#console.ask('SHOW LISTS', signal);
+    return Number(rows.find((row) => row['list'] === 'used_clients')?.['items']);
+  }
+
   /** The clients that `killClient` can disconnect. Before PgBouncer 1.24 there are none, because they have no id. */
   async clients(signal: AbortSignal): Promise<readonly ClientConnection[]> {
     const rows = await this.#console.ask('SHOW CLIENTS', signal);

@@ -148,6 +148,7 @@ for (const version of ['new', 'old'] as const) {
           (error: unknown) => /no more connections allowed/.test(String(error)),
         );
       await eventually(isRefused, { every: 200 });
+      await eventually(() => host.state?.endpoints?.[0]?.fullAt === 2);
       await client.query('BEGIN');
       host.write('session.local.ini', 'max_client_conn 200\n');
       await eventually(() => /session\.local\.ini:1: .*NAME = VALUE/.test(host.errorOf('session') ?? ''));

@@ -97,7 +97,10 @@ describe('a switchover with clients on the session endpoint', () => {
       endpoints: [{ name: 'read-only', error: 'down' }],
     });
     cluster.closesSessions = false;
-    assert.equal((await run(cluster)).status, 0);
+    cluster.transactions = [transaction(3_600_000)];
+    const { status, findings } = await run(cluster, cluster.context({ quietTimeout: 200 }));
+    assert.equal(status, 0);
+    assert.equal(findings.filter(({ kind }) => kind === 'session-aborted').length, 1);
   });
 
   it('says in the dry run how many sessions it closes', async () => {
@@ -139,6 +142,12 @@ describe('pgcm status about the ways to connect', () => {
     const pooledTools = [{ user: 'app', database: 'shop', application: 'pg_dump' }];
     const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
     assert.match(text ?? '', /^notice: pg_dump \(role app, database shop\).* of app01 .*session endpoint/);
+  });
+
+  it('names a session endpoint that refuses further clients, and the file with its limit', async () => {
+    const cluster = await clusterWith({ endpoints: [{ name: 'session', error: '', fullAt: 50 }] });
+    const [text] = await found(cluster, 'endpoint-full');
+    assert.match(text ?? '', /^notice: the session endpoint .* limit of 50 .*session\.local\.ini/);
   });
 
   it('says what an old PgBouncer cannot do, and how to upgrade', async () => {

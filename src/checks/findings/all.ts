@@ -7,6 +7,7 @@ import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './
 import { differenceFindings } from './differences.js';
 import {
   brokenEndpointFindings,
+  fullEndpointFindings,
   closedSessionFindings,
   needsSessionFindings,
   oldBouncerFindings,
@@ -146,6 +147,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     // A proxy that is gone does not stop a switchover, but its clients would miss the next failover.
     ...proxies.map((finding) => weighed({ ...finding, subject: `proxy ${finding.subject}` }, 'forbids')),
     ...brokenEndpointFindings(facts, forbids),
+    ...fullEndpointFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
   ];

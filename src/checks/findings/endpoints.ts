@@ -41,6 +41,17 @@ export function brokenEndpointFindings(facts: Facts, weigh: typeof notice): read
   );
 }
 
+export function fullEndpointFindings(facts: Facts): readonly Finding[] {
+  return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
+    endpoints.flatMap(({ name, fullAt }) => {
+      if (fullAt === undefined) return [];
+      const text = `the ${name} endpoint has reached its limit of ${fullAt} clients, and refuses new ones`;
+      const wayOut = `close some, or raise max_client_conn in ${name}.local.ini beside pgbouncer.ini on ${host}`;
+      return [notice('endpoint-full', `proxy ${id}`, text, wayOut)];
+    }),
+  );
+}
+
 export function oldBouncerFindings(facts: Facts): readonly Finding[] {
   const old = proxiesOf(facts).filter(({ preparesStatements }) => preparesStatements === false);
   if (old.length === 0) return [];

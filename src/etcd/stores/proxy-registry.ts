@@ -128,10 +128,16 @@ export const proxyState = new StoredRecord(
         'The PgBouncers of this proxy.',
       ),
       endpoints: list(
-        object({
-          name: text(64, '`session` or `read-only`.'),
-          error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
-        }),
+        sparse(
+          object({
+            name: text(64, '`session` or `read-only`.'),
+            error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
+            full_at: count(
+              'The limit of clients, if the endpoint has reached it. Otherwise absent.',
+            ).optional(),
+          }),
+          'fullAt',
+        ),
         8,
         'The endpoints besides the pooled one. Absent if there are none.',
       ).optional(),

@@ -27,6 +27,11 @@ export class PgBouncerSessions implements SessionControl {
     return servers.filter(({ isLinked }) => isLinked).map(({ pid }) => pid);
   }
 
+  async fullAt(signal: AbortSignal): Promise<number | undefined> {
+    const limit = Number(await this.#bouncer.setting('max_client_conn', signal));
+    return (await this.#bouncer.connections.countClients(signal)) >= limit ? limit : undefined;
+  }
+
   async beginClosing(signal: AbortSignal): Promise<void> {
     const { connections } = this.#bouncer;
     const clients = await connections.clients(signal);

@@ -62,6 +62,11 @@ export class EndpointApplier {
     this.#applied = address;
   }
 
+  reportFull(fullAt: number | undefined): void {
+    const { name, error, fullAt: before } = this.state.value;
+    if (fullAt !== before) this.state.set({ name, error, ...(fullAt === undefined ? {} : { fullAt }) });
+  }
+
   /** Runs one round of work on this endpoint. An error is logged once, and is published until a round succeeds. */
   async reporting(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
     const error = await work().then(() => '', describeError);

@@ -25,6 +25,9 @@ type Phase = 'open' | 'held' | 'closing';
 
 const INTERVALS: Readonly<Record<Phase, Milliseconds>> = { open: LOOK_INTERVAL, held: 250, closing: 10 };
 
+/** How often to check whether the endpoint has reached its limit of clients. */
+const COUNT_INTERVAL: Milliseconds = 5_000;
+
 /** How long the pooled clients may wait for the session endpoint, whose PgBouncer may hang. */
 const PATIENCE: Milliseconds = 300;
 
@@ -46,6 +49,7 @@ export class SessionEndpoint implements Service {
   /** What PgBouncer was last told. An earlier process may have left it paused. */
   #told: Phase = 'held';
   #pausedAt: Milliseconds = monotonic();
+  #countedAt: Milliseconds = monotonic();
   /** False until the first RELOAD. That one must not close sessions, because the primary is normally still the same. */
   #hasFollowed = false;
 
@@ -118,6 +122,9 @@ export class SessionEndpoint implements Service {
       throw error;
     }
     if (this.#told !== 'open') await this.#resume(signal);
+    if (monotonic() - this.#countedAt < COUNT_INTERVAL) return;
+    this.#countedAt = monotonic();
+    applier.reportFull(await this.#options.control.fullAt(signal));
   }
 
   async #follow(signal: AbortSignal): Promise<void> {

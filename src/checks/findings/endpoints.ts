@@ -41,6 +41,17 @@ export function brokenEndpointFindings(facts: Facts, weigh: typeof notice): read
   );
 }
 
+export function fullEndpointFindings(facts: Facts): readonly Finding[] {
+  return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
+    endpoints.flatMap(({ name, fullAt }) => {
+      if (fullAt === undefined) return [];
+      const text = `the ${name} endpoint has reached its limit of ${fullAt} clients, and refuses new ones`;
+      const wayOut = `close some, or raise max_client_conn in ${name}.local.ini beside pgbouncer.ini on ${host}`;
+      return [notice('endpoint-full', `proxy ${id}`, text, wayOut)];
+    }),
+  );
+}
+
 export function oldBouncerFindings(facts: Facts): readonly Finding[] {
   const old = proxiesOf(facts).filter(({ preparesStatements }) => preparesStatements === false);
   if (old.length === 0) return [];
@@ -65,6 +76,21 @@ const harms: Readonly<Record<SessionFeature, string>> = {
 
 /** Pooled clients that do something that needs a session. */
 export function needsSessionFindings(facts: Facts): readonly Finding[] {
+  return [...presentUses(facts), ...recentTools(facts)];
+}
+
+function recentTools(facts: Facts): readonly Finding[] {
+  const texts = proxiesOf(facts).flatMap(({ id, pooledTools = [] }) =>
+    pooledTools.map(
+      ({ user, database, application }) =>
+        `${application} (role ${user}, database ${database}) has used the pooled endpoint of ${id} in the last hour. Other clients may have been told that a table does not exist, and a dump may be impossible to restore`,
+    ),
+  );
+  const wayOut = 'run it again through the session endpoint, see docs/connect.md';
+  return texts.slice(0, MOST_NAMED).map((text) => notice('needs-session', '', text, wayOut));
+}
+
+function presentUses(facts: Facts): readonly Finding[] {
   const primary = primaryNode(facts);
   const uses = (primary && checkupOf(primary))?.server?.sessionUses ?? [];
   const pooled = new Set(proxiesOf(facts).flatMap(({ backends }) => backends?.pooled ?? []));

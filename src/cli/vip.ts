@@ -10,7 +10,7 @@ import { System } from '../setup/system.js';
 import { localVip } from '../setup/virtual-address.js';
 import { changeVip, followNow, requireUsable } from '../vip/change.js';
 import { withVip } from '../vip/follow.js';
-import { describeVip, obstacleOf, observeVip, vipNotices } from '../vip/state.js';
+import { describeVip, obstacleOf, observeVip, vipNotices, withSilent } from '../vip/state.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 import { requireRoot, silentLog, thisHost } from './setup.js';
@@ -33,7 +33,7 @@ export const run: Command<'vip'> = async ({ config, flags, log, signal, stdout }
   return withEtcd(config, async (etcd) => {
     const sources = { etcd, log, known: config.vip };
     if (isChange) await changeVip(wanted, { ...sources, host: await thisHost(config), system }, signal);
-    const state = await observeVip(sources, signal);
+    const state = await withSilent(await observeVip(sources, signal), signal);
     stdout.write(describeVip(state));
     // The other hosts need some minutes to follow a change. That is no failure.
     return isChange || vipNotices(state).length === 0 ? 0 : 1;

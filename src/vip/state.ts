@@ -18,6 +18,8 @@ export interface VipState {
   readonly answer: Answer | undefined;
   readonly members: readonly Host[];
   readonly reports: readonly VipReport[];
+  /** The members whose pooled PgBouncer does not answer. Undefined if nobody has asked them. */
+  readonly silent?: readonly string[];
 }
 
 export interface VipSources {
@@ -38,6 +40,14 @@ export async function observeVip(sources: VipSources, signal: AbortSignal): Prom
   return { ...state, members, reports };
 }
 
+/** Asks the members too. `pgcm status` does not need this, because it reports a host that is down anyway. */
+export async function withSilent(state: VipState, signal: AbortSignal): Promise<VipState> {
+  if (state.vip === '') return state;
+  const ask = async ({ name, address }: Host): Promise<readonly string[]> =>
+    (await askBouncer(address, state.port, ANSWER_LIMIT, signal)) === undefined ? [name] : [];
+  return { ...state, silent: (await Promise.all(state.members.map(ask))).flat() };
+}
+
 /** The part of the state that needs no etcd. */
 async function probeVip(vip: string, signal: AbortSignal): Promise<VipState> {
   const state = { vip, port: ports.bouncer, answer: undefined, members: [], reports: [] };
@@ -51,9 +61,12 @@ export function holderOf({ answer, members }: VipState): string | undefined {
 }
 
 /** Why this member does not follow the virtual address in etcd. Undefined if it does. */
-export function obstacleOf(member: string, { vip, reports }: VipState): string | undefined {
+export function obstacleOf(member: string, { vip, reports, silent }: VipState): string | undefined {
   const { address = '', problem = '' } = reports.find(({ name }) => name === member) ?? {};
-  if (address === vip && problem === '') return undefined;
+  if (address === vip && problem === '') {
+    const text = `${member} cannot take ${vip}: its PgBouncer does not answer. To see why, run: pgcm status`;
+    return silent?.includes(member) === true ? text : undefined;
+  }
   if (address === vip) {
     return `${member} cannot ${vip === '' ? 'give up the virtual address' : `take ${vip}`}: ${problem}`;
   }

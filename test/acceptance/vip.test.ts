@@ -159,6 +159,7 @@ describe('the virtual address', () => {
       (host) => hosts.kill(host).then(() => off.add(host)),
       (text) => t.diagnostic(text),
     );
+    assert.match(await said('app1', 'pgcm vip'), new RegExp(`^1: .*${was} cannot take .*does not answer`));
     await undisturbed(async () => {
       await hosts.start(was);
       off.delete(was);

@@ -158,5 +158,9 @@ describe('the notices about the virtual address', () => {
     assert.equal(about({ reports }), 'pg02 cannot take 10.0.0.100: no keepalived');
     assert.match(describeVip({ ...well, reports }), /^Can take it: +pg01$/m);
     assert.match(about({ vip: '', reports: [ready] }), /^pg01 may still have the old virtual address 10\./);
+    assert.match(
+      about({ silent: ['pg02'] }),
+      /^pg02 cannot take 10\.0\.0\.100: its PgBouncer does not answer/,
+    );
   });
 });

@@ -1,3 +1,4 @@
+import { FOREIGN_BYTE } from '../../util/editable-text.js';
 import type { Connection } from '../client/connection.js';
 import { PAUSED_COMMAND, quoteText, readSettings, writeSettings } from './settings.js';
 
@@ -91,7 +92,10 @@ export class Pauses {
 
   /** Runs ALTER SYSTEM, and requests a reload. */
   async alter(connection: Connection): Promise<void> {
-    for (const [name, value] of this.#changes) {
+    // SQL cannot carry a value that is invalid in the encoding of the database, such as a path in Latin-1.
+    const needsFile = [...this.#changes.values()].some((value = '') => FOREIGN_BYTE.test(value));
+    if (needsFile) await this.write();
+    for (const [name, value] of needsFile ? [] : this.#changes) {
       // Before PostgreSQL 17, ALTER SYSTEM accepts a custom setting only if the session knows it.
       if (name.includes('.')) await connection.query(`SET ${name} = ''`);
       const change = value === undefined ? `RESET ${name}` : `SET ${name} = ${quoteText(value)}`;

@@ -1,6 +1,7 @@
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../domain/time.js';
+import { encodeExactly, FOREIGN_BYTE } from '../../util/editable-text.js';
 import { exec, execOk, type ExecOptions } from '../../util/exec.js';
 import { ifExists } from '../../util/if-exists.js';
 import type { ServerOptions } from './options.js';
@@ -89,5 +90,14 @@ function inShell(
     '%r': '0'.repeat(24),
     '%%': '%',
   };
-  return ['-C', cwd, 'sh', '-c', command.replace(/%[pfr%]/g, (key) => values[key] ?? key)];
+  return ['-C', cwd, ...shellFor(command.replace(/%[pfr%]/g, (key) => values[key] ?? key))];
+}
+
+/** Node.js passes arguments only as UTF-8. So other bytes, such as a path in Latin-1, travel as escapes for printf. */
+function shellFor(command: string): readonly string[] {
+  if (!FOREIGN_BYTE.test(command)) return ['sh', '-c', command];
+  const escaped = encodeExactly(command)
+    .toString('latin1')
+    .replace(/[\\\x80-\xFF]/g, (byte) => `\\0${byte.charCodeAt(0).toString(8)}`);
+  return ['sh', '-c', 'exec sh -c "$(printf %b "$1")"', 'sh', escaped];
 }

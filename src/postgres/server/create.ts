@@ -6,13 +6,14 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { placeOf, textOf, withConnection, type Connection } from '../client/connection.js';
 import { isTrustedOwner, SAFE_SEARCH_PATH } from '../../domain/session-settings.js';
+import { withLines } from '../../util/editable-text.js';
 import { readControlFile } from './control-file.js';
 import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { placeSettings } from './own-configuration.js';
 import { reasonIn, runOnData } from './programs.js';
 import { LOST_AND_FOUND, replaceData } from './replace-data.js';
-import { makeStandby } from './settings.js';
+import { makeStandby, quoteText } from './settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
 
 const LIMIT: Milliseconds = 10 * 60_000;
@@ -72,7 +73,10 @@ async function writeConfiguration(options: ServerOptions, folder: string): Promi
     for (const name of ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf']) await rm(join(folder, name));
     return;
   }
-  await replaceDurably(file, `${await readFile(file, 'utf8')}\n${SETTINGS}${placeSettings(options)}`);
+  await replaceDurably(
+    file,
+    withLines(await readFile(file), { last: `\n${SETTINGS}${placeSettings(options)}` }),
+  );
   await replaceDurably(join(folder, 'pg_hba.conf'), accessRules(options));
   await replaceDurably(join(folder, 'pg_ident.conf'), systemUsers(options));
 }
@@ -180,7 +184,7 @@ function roles({ standbyUser, standbyPassword }: ServerOptions, version: number)
     'pg_signal_backend',
     ...(version >= PG_CHECKPOINT_MIN_VERSION ? ['pg_checkpoint'] : []),
   ];
-  const password = standbyPassword === undefined ? '' : ` PASSWORD ${quoteText(standbyPassword)}`;
+  const password = standbyPassword === undefined ? '' : ` PASSWORD ${quotePassword(standbyPassword)}`;
   const standby = quoteName(standbyUser);
   return [
     `CREATE ROLE ${standby} LOGIN REPLICATION${password}`,
@@ -242,10 +246,10 @@ function quoteName(name: string): string {
 }
 
 /**
- * Quotes a string literal for SQL. Refuses line breaks, because the single-user mode ends a statement at an empty line.
+ * Quotes a password for SQL. Refuses line breaks, because the single-user mode ends a statement at an empty line.
  */
-function quoteText(text: string): string {
+function quotePassword(text: string): string {
   if (/[\n\0]/.test(text))
     throw new PgcmError('usage', 'the password of the replication user contains a line break');
-  return `'${text.replace(/'/g, "''")}'`;
+  return quoteText(text);
 }

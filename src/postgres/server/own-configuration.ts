@@ -1,5 +1,7 @@
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { ifExists } from '../../util/if-exists.js';
+import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import { makeFolder, replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { quoteSetting } from './settings.js';
@@ -39,9 +41,13 @@ function savedIn({ stateDirectory }: ServerOptions): string {
   return join(stateDirectory, 'configuration');
 }
 
-/** Returns the name and content of each .conf file in `folder`. */
+/** Returns the name and content of each .conf file in `folder`. A folder or a dead link may have such a name, too. */
 async function configurationIn(folder: string): Promise<ReadonlyMap<string, Buffer>> {
-  const names = (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.conf'));
-  const read = names.map(async (name) => [name, await readFile(join(folder, name))] as const);
-  return new Map(await Promise.all(read));
+  const files = new Map<string, Buffer>();
+  for (const name of (await readdir(folder).catch(() => [])).filter((one) => one.endsWith('.conf'))) {
+    const path = join(folder, name);
+    if ((await ifExists(stat(path)))?.isFile() === true)
+      files.set(name, await readUserBytes(path, { limit: LARGE_FILE }));
+  }
+  return files;
 }

@@ -1,10 +1,12 @@
-import { readFile, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Upstream } from '../../domain/server.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Session } from '../client/connection.js';
+import { decodeExactly, editable, encodeExactly, type EditableText } from '../../util/editable-text.js';
 import { ifExists } from '../../util/if-exists.js';
+import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
 import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
@@ -54,30 +56,57 @@ export async function makeStandby(
   await replaceDurably(join(data, 'standby.signal'), '');
 }
 
-/** The settings in postgresql.auto.conf. The last line with a name wins, as in PostgreSQL. */
+/**
+ * The settings in postgresql.auto.conf. The last line with a name wins, as in PostgreSQL. Bytes that are not UTF-8 are
+ * kept: see decodeExactly().
+ */
 export async function readSettings(data: string): Promise<Settings> {
-  const text = (await ifExists(readFile(join(data, 'postgresql.auto.conf'), 'utf8'))) ?? '';
-  const lines = [...text.matchAll(/^[ \t]*([\w.]+)[ \t=]+(?:'((?:[^'\\\n]|\\.|'')*)'|([^\s#'=]+))/gm)];
+  const lines = (await readAutoConf(data)).text.split('\n');
   return Object.fromEntries(
-    lines.map(([, name = '', quoted = '', plain]) => [
-      name.toLowerCase(),
-      plain ?? quoted.replace(/\\(.)|'(')/g, '$1$2'),
-    ]),
+    lines.flatMap((line) => {
+      const [, name, quoted = '', plain] = SETTING.exec(line) ?? [];
+      return name === undefined ? [] : [[name.toLowerCase(), plain ?? unescaped(quoted)]];
+    }),
   );
+}
+
+const SETTING = /^[ \t\r]*([\w.]+)(?:[ \t\r=]*'((?:[^'\\]|\\[^]|'')*)'|[ \t\r=]+([^ \t\r#'=]+))/;
+
+const ESCAPES: Readonly<Record<string, string>> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t' };
+
+/** An octal escape stands for a byte, so this function works on bytes. */
+function unescaped(quoted: string): string {
+  const bytes = encodeExactly(quoted)
+    .toString('latin1')
+    .replace(/\\([0-7]{1,3})|\\([^])|''/g, (_, octal?: string, other?: string) =>
+      octal === undefined
+        ? (ESCAPES[other ?? ''] ?? other ?? "'")
+        : String.fromCharCode(Number.parseInt(octal, 8)),
+    );
+  return decodeExactly(Buffer.from(bytes, 'latin1'));
 }
 
 /**
  * Changes postgresql.auto.conf, which overrides the other configuration files. Call this only while PostgreSQL is
- * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time. Undefined removes a setting.
+ * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time. Undefined removes a setting. All
+ * other lines keep their bytes.
  */
 export async function writeSettings(data: string, settings: Partial<Settings>): Promise<void> {
-  const file = join(data, 'postgresql.auto.conf');
-  const old = (await ifExists(readFile(file, 'utf8'))) ?? '';
-  const kept = old.split('\n').filter((line) => line !== '' && !(nameIn(line) in settings));
+  const file = await readAutoConf(data);
+  const kept = file.text.split(/(?<=\n)/).filter((line) => !Object.hasOwn(settings, nameIn(line)));
   const ours = Object.entries(settings).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name} = ${quoteSetting(value)}`],
+    value === undefined ? [] : [`${name} = ${quoteSetting(value)}${file.newline}`],
   );
-  await replaceDurably(file, `${[...kept, ...ours].join('\n')}\n`);
+  const isOpen = ours.length > 0 && /[^\n]/.test(kept.at(-1)?.slice(-1) ?? '');
+  const text = [...kept, isOpen ? file.newline : '', ...ours].join('');
+  await replaceDurably(join(data, AUTO_CONF), file.toBytes(text));
+}
+
+const AUTO_CONF = 'postgresql.auto.conf';
+
+async function readAutoConf(data: string): Promise<EditableText> {
+  const bytes = await ifExists(readUserBytes(join(data, AUTO_CONF), { limit: LARGE_FILE }));
+  return editable(bytes ?? Buffer.alloc(0));
 }
 
 /**
@@ -95,20 +124,21 @@ export async function setWhileRunning(connection: Session, settings: Settings): 
 }
 
 /**
- * Quotes a value for SQL. The form E'...' does not depend on standard_conforming_strings.
+ * Quotes a value for SQL. The form E'...' does not depend on standard_conforming_strings. Characters beyond ASCII are
+ * sent as bytes, so that a database with another encoding does not convert a path or a password.
  */
 export function quoteText(value: string): string {
-  return `E'${value.replace(/\\/g, '\\\\').replace(/'/g, "''")}'`;
+  const bytes = encodeExactly(value.replace(/[\\']/g, '$&$&')).toString('latin1');
+  return `E'${bytes.replace(/[\x80-\xFF]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16)}`)}'`;
 }
 
 function nameIn(line: string): string {
-  return /^\s*([A-Za-z0-9_.]+)/.exec(line)?.[1]?.toLowerCase() ?? '';
+  return /^\s*([\w.\P{ASCII}]+)/u.exec(line)?.[1]?.toLowerCase() ?? '';
 }
 
 /** Quotes a value for a configuration file of PostgreSQL. */
 export function quoteSetting(value: string): string {
-  if (/[\n\r\0]/.test(value)) {
-    throw new PgcmError('usage', 'a setting of PostgreSQL must not contain a line break');
-  }
-  return `'${value.replace(/\\/g, '\\\\').replace(/'/g, "''")}'`;
+  if (value.includes('\0'))
+    throw new PgcmError('usage', 'a setting of PostgreSQL must not contain a NUL character');
+  return `'${value.replace(/[\\']/g, '$&$&').replaceAll('\n', '\\n').replaceAll('\r', '\\r')}'`;
 }

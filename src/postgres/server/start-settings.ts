@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { decodeExactly } from '../../util/editable-text.js';
 import { exec } from '../../util/exec.js';
 import { LIMIT_NAMES, type DataControlFile } from './control-file.js';
 import type { ServerOptions } from './options.js';
@@ -59,8 +60,9 @@ export async function configuredValue(
 ): Promise<string | undefined> {
   const program = await programOf(options, 'postgres');
   const args = [...startArguments(options), '-C', name];
-  const { status, stdout } = await exec(program, args, { signal, timeout: options.local.timeout });
-  return status === 0 ? stdout.trim() : undefined;
+  const { timeout } = options.local;
+  const { status, stdout } = await exec(program, args, { signal, timeout, encoding: 'latin1' });
+  return status === 0 ? decodeExactly(Buffer.from(stdout, 'latin1')).trim() : undefined;
 }
 
 /**

@@ -13,7 +13,7 @@ import { proxyRegistration } from '../etcd/stores/proxy-registry.js';
 import { apiServer } from '../grpc/server.js';
 import { TemplatedOutput } from '../proxy/outputs/templated-output.js';
 import { BouncerAbilities } from '../pgbouncer/abilities.js';
-import { PgBouncerIni } from '../pgbouncer/pgbouncer-ini.js';
+import { PgBouncerIni, type PgBouncerIniOptions } from '../pgbouncer/pgbouncer-ini.js';
 import { textOf, withConnection } from '../postgres/client/connection.js';
 import { HandshakeProbe } from '../postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../postgres/client/login.js';
@@ -44,7 +44,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config);
   const abilities = new BouncerAbilities(bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
-  const bouncerConfig = await openTemplate(config, abilities, signal);
+  const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers }, signal);
   await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
   const etcd = await openEtcd(config, log, etcdTls);
@@ -143,7 +143,7 @@ function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): S
 /** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
 async function openTemplate(
   config: ConfigOf<'proxy'>,
-  abilities: BouncerAbilities,
+  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers'>,
   signal: AbortSignal,
 ): Promise<PgBouncerIni> {
   try {
@@ -152,7 +152,7 @@ async function openTemplate(
         configFile: config['pgbouncer-config-file'],
         templateFile: config['pgbouncer-config-template-file'],
         timeout: config['pgbouncer-timeout'],
-        abilities,
+        ...pgbouncer,
       },
       signal,
     );

@@ -12,6 +12,7 @@ import {
   type ConsoleOptions,
   type Row,
 } from './console-connection.js';
+import type { Dialect } from './dialect.js';
 
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -184,6 +185,17 @@ export class PgBouncer implements Bouncer {
     const value = row === undefined ? undefined : this.#text(row, 'value');
     if (value === undefined) throw this.#invalid(`the answer to SHOW CONFIG does not contain ${name}`);
     return value;
+  }
+
+  async dialect(signal: AbortSignal): Promise<Dialect> {
+    const [row = {}] = await this.#console.ask('SHOW VERSION', signal);
+    const settings = await this.#console.ask('SHOW CONFIG', signal);
+    return {
+      version: /\d+\.[\d.]+/.exec(this.#text(row, 'version') ?? '')?.[0] ?? 'of this host',
+      defaults: new Map(
+        settings.map((one) => [String(one['key']), typeof one['default'] === 'string' ? one['default'] : '']),
+      ),
+    };
   }
 
   async set(name: string, value: string, signal: AbortSignal): Promise<void> {

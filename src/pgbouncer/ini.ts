@@ -1,4 +1,5 @@
 import type { PrimaryDatabases } from '../domain/bouncer-config.js';
+import { iniItems } from './ini-syntax.js';
 
 /**
  * Finds the databases in a pgbouncer.ini that list `address` in their `host=` setting. Does not follow %include lines.
@@ -40,16 +41,9 @@ export function withoutHost(ini: string): readonly string[] {
  */
 function* databaseEntries(ini: string): Generator<readonly [name: string, connection: string]> {
   let section = '';
-  for (const raw of ini.split('\n')) {
-    const line = raw.trim();
-    if (line === '' || line.startsWith(';') || line.startsWith('#') || line.startsWith('%')) continue;
-    const heading = /^\[([^\]]*)\]$/.exec(line)?.[1];
-    if (heading !== undefined) section = heading.trim().toLowerCase();
-    else if (section === 'databases') {
-      const [, quoted, plain, connection] = /^(?:"((?:[^"]|"")*)"|([^="\s]+))\s*=(.*)$/.exec(line) ?? [];
-      const name = quoted?.replaceAll('""', '"') ?? plain;
-      if (name !== undefined) yield [name, connection ?? ''];
-    }
+  for (const item of iniItems(ini)) {
+    if (item.kind === 'heading') section = item.name.trim().toLowerCase();
+    else if (item.kind === 'entry' && section === 'databases') yield [item.key, item.value];
   }
 }
 

@@ -9,8 +9,11 @@ import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
 import { runWithDeadline } from '../util/deadline.js';
 import type { BouncerAbilities } from './abilities.js';
+import type { Dialect } from './dialect.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
 import { leadsTo, withoutHost } from './ini.js';
+import { dialectOf, type Speaker } from './ini-check.js';
+import { LoadCheck } from './load-check.js';
 
 export interface PgBouncerIniOptions {
   /** The path from the option `pgbouncer-config-file`. */
@@ -20,6 +23,8 @@ export interface PgBouncerIniOptions {
   /** The time limit for reading the template, and for writing pgbouncer.ini. */
   readonly timeout: Milliseconds;
   readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
+  /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
+  readonly readers?: readonly Speaker[];
 }
 
 /** The file pgbouncer.ini. `write` creates it from the administrator's template and the address of the primary. */
@@ -27,24 +32,30 @@ export class PgBouncerIni implements BouncerConfig {
   readonly name: string;
   readonly #options: PgBouncerIniOptions;
   readonly #file: TemplateFile;
+  readonly #check: LoadCheck | undefined;
   /** The content of pgbouncer.ini, or undefined if it is not known. */
   #text: string | undefined;
   #leads: PrimaryDatabases | undefined;
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
 
-  private constructor(options: PgBouncerIniOptions, file: TemplateFile) {
+  private constructor(options: PgBouncerIniOptions, file: TemplateFile, check: LoadCheck | undefined) {
     this.name = options.configFile;
     this.#options = options;
     this.#file = file;
+    this.#check = check;
   }
 
   /** @throws PgcmError `bad-template` */
   static async open(options: PgBouncerIniOptions, signal: AbortSignal): Promise<PgBouncerIni> {
-    const { templateFile: path, timeout } = options;
-    const vet = (template: Template): void => checkTemplate(template, path);
+    const { templateFile: path, configFile, timeout, readers } = options;
+    const check = readers && new LoadCheck(readers, path, configFile);
+    const vet = async (template: Template, text: string, on: AbortSignal): Promise<void> => {
+      checkTemplate(template, path);
+      await check?.vet(template, text, on);
+    };
     const template = { path, timeout, option: 'pgbouncer-config-template-file', vet };
-    return new PgBouncerIni(options, await TemplateFile.open(template, signal));
+    return new PgBouncerIni(options, await TemplateFile.open(template, signal), check);
   }
 
   get follows(): PauseScope {
@@ -57,7 +68,13 @@ export class PgBouncerIni implements BouncerConfig {
   }
 
   isCurrent(view: RouteView): boolean {
+    if (this.#check?.isComplete(this.#file.template) === false) return false;
     return this.#text !== undefined && this.#text === this.render(view);
+  }
+
+  /** What the running PgBouncer understands. Undefined if it does not answer. */
+  dialect(signal: AbortSignal): Promise<Dialect | undefined> {
+    return dialectOf(this.#options.readers ?? [], signal);
   }
 
   write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig> {
@@ -69,6 +86,8 @@ export class PgBouncerIni implements BouncerConfig {
 
   async #write(view: RouteView, what: string, signal: AbortSignal): Promise<WrittenConfig> {
     const staleTemplate = await this.#file.refresh(signal);
+    const { template, text: source } = this.#file;
+    if (this.#check?.isComplete(template) === false) await this.#check.vet(template, source, signal);
     const text = this.render(view);
     checkHosts(text, this.#options.templateFile);
     this.#text = undefined;
@@ -88,7 +107,7 @@ function checkTemplate(template: Template, file: string): void {
     const why = 'the template does not use {{.Host}}, so no database would point to the primary';
     throw new PgcmError('bad-template', `${file}:1:1: ${why}`);
   }
-  for (const view of sampleViews()) checkHosts(template.render(view), file);
+  for (const text of new Set([...sampleViews()].map((view) => template.render(view)))) checkHosts(text, file);
 }
 
 /** @throws PgcmError `bad-template` */
@@ -111,7 +130,8 @@ function guessScope(template: Template): PauseScope {
   const { host, members } = sampleView();
   const primary = members.filter((member) => member.address === host);
   const views = [...sampleViews(), sampleView({ sync: undefined, standbys: [], replicas: primary })];
-  return scopeOf(views.map((view) => leadsTo(template.render(view), host)));
+  const texts = new Set(views.map((view) => template.render(view)));
+  return scopeOf([...texts].map((text) => leadsTo(text, host)));
 }
 
 function scopeOf(all: readonly PrimaryDatabases[]): PauseScope {

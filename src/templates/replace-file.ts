@@ -22,6 +22,7 @@ import { kill, pid } from 'node:process';
 import { promisify } from 'node:util';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { abortError } from '../util/deadline.js';
+import { encodeExactly } from '../util/editable-text.js';
 
 /** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
@@ -76,9 +77,9 @@ export async function writeConfigFile(
     const target = targetOf(path);
     const existing = statIfThere(target);
     if (existing !== undefined && !existing.isFile()) throw new Error('this path is not a regular file');
-    const content = Buffer.from(text, 'utf8');
+    const content = encodeExactly(text);
     const isThere =
-      existing !== undefined &&
+      existing?.size === content.length &&
       hasAttributes(existing, replacing.attributes) &&
       content.equals(readFileSync(target));
     if (!isThere) await replace(target, content, { existing, ...replacing }, signal);

@@ -32,6 +32,9 @@ export function checkNames(tree: hbs.AST.Program, names: Shape): NamesCheck {
   }
 }
 
+/** Each level of #each multiplies the size of the generated file. */
+const MAX_LOOPS = 4;
+
 class MistakeFound extends Error {
   readonly mistake: Mistake;
 
@@ -109,6 +112,9 @@ function checkBlock(node: hbs.AST.BlockStatement, walk: Walk): void {
   const { shape, key } = resolve(path, walk);
   if (helper === 'each' && shape.kind !== 'list') {
     throw new MistakeFound(subject, `${path.original} is not a list, but #each needs a list`);
+  }
+  if (helper === 'each' && walk.scopes.length > MAX_LOOPS) {
+    throw new MistakeFound(node, `#each is nested more than ${MAX_LOOPS} levels deep, which is the limit`);
   }
   const checked = { ...walk, present: new Set([...walk.present, key]) };
   const inItems = shape.kind === 'list' && helper === 'each';

@@ -1,9 +1,9 @@
 import { statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
-import { runWithDeadline } from '../util/deadline.js';
+import { LARGE_FILE, readUserBytes } from '../util/user-file.js';
 import { compileTemplate, type Template } from './template.js';
+import { templateText } from './template-text.js';
 
 export interface TemplateFileOptions {
   readonly path: string;
@@ -12,7 +12,7 @@ export interface TemplateFileOptions {
   /** The name of the option that `path` came from. Used in error messages. */
   readonly option: string;
   /** Validates the template after it has been compiled. @throws PgcmError `bad-template` */
-  readonly vet?: (template: Template) => void;
+  readonly vet?: (template: Template, text: string, signal: AbortSignal) => Promise<void>;
 }
 
 /**
@@ -36,6 +36,11 @@ export class TemplateFile {
 
   get template(): Template {
     return this.#source.compiled;
+  }
+
+  /** The text that `template` was compiled from. */
+  get text(): string {
+    return this.#source.text;
   }
 
   /** @returns an error message if the current version of the file is unusable, otherwise undefined */
@@ -70,17 +75,16 @@ async function readTemplate(
   known?: Source,
 ): Promise<Source> {
   const stamp = stampOf(path);
-  const text = await runWithDeadline(`reading ${path}`, timeout, signal, async (within) => {
-    try {
-      return await readFile(path, { encoding: 'utf8', signal: within });
-    } catch (cause) {
-      const why = `the template cannot be read: ${describeError(cause)}; check ${option}`;
-      throw new PgcmError('bad-template', `${path}: ${why}`, { cause });
-    }
-  });
+  let text: string;
+  try {
+    text = templateText(await readUserBytes(path, { limit: LARGE_FILE, timeout, signal }), path);
+  } catch (error) {
+    if (!hasCode(error, 'usage')) throw error;
+    throw new PgcmError('bad-template', `${error.message}; check ${option}`);
+  }
   if (known?.text === text) return { ...known, stamp };
   const compiled = compileTemplate(text, path);
-  vet?.(compiled);
+  await vet?.(compiled, text, signal);
   return { stamp, text, compiled };
 }
 

@@ -5,6 +5,7 @@ import { fromGoTemplate } from './go-template.js';
 import { checkNames, type Mistake } from './template-check.js';
 import { templateContext, templateNames } from './template-names.js';
 import { sampleView } from './template-names.js';
+import { exceededNesting, exceededSize } from './template-text.js';
 
 export interface Template {
   render(view: RouteView): string;
@@ -21,8 +22,12 @@ export interface Template {
  * @throws PgcmError with the code `bad-template`. The message usually has the form `FILE:LINE:COLUMN: reason`
  */
 export function compileTemplate(source: string, name: string): Template {
+  const tooLarge = exceededSize(source);
+  if (tooLarge !== undefined) throw badTemplate(name, tooLarge);
   const { text, hasGoComment, goOnly } = fromGoTemplate(source);
   if (goOnly !== undefined) throw badTemplate(name, { ...position(source, goOnly.offset), why: goOnly.why });
+  const tooDeep = exceededNesting(text);
+  if (tooDeep !== undefined) throw badTemplate(name, tooDeep);
   const tree = parse(text, name, hasGoComment);
   const { mistake, used } = checkNames(tree, templateNames);
   if (mistake !== undefined) throw badTemplate(name, mistake);

@@ -114,7 +114,10 @@ describe('the TLS options and --api-insecure', () => {
     assert.match(bad.log, /bad-template:2:14: /);
     const missing = start('proxy', ...etcdFlags, '--pgbouncer-config-template-file', join(folder, 'none'));
     assert.equal(await missing.ended(), 2, missing.log);
-    assert.match(missing.log, /none: the template cannot be read: /);
+    assert.match(
+      missing.log,
+      /none: cannot be read: no such file or directory; check pgbouncer-config-template-file/,
+    );
   });
 
   it('`pgcm failover` can call `pgcm supervise` only if their certificates come from the same CA', async () => {

@@ -172,7 +172,8 @@ describe('the pgbouncer.ini that pgcm generates from a template', () => {
   it('requires a valid template', async () => {
     await assert.rejects(
       open(),
-      (error) => hasCode(error, 'bad-template') && /template: .*ENOENT/.test(error.message),
+      (error) =>
+        hasCode(error, 'bad-template') && /template: cannot be read: no such file/.test(error.message),
     );
     template('{{.Hots}}');
     await assert.rejects(open(), /template:1:4: there is no name "Hots"/);
@@ -191,7 +192,7 @@ describe('the pgbouncer.ini that pgcm generates from a template', () => {
     assert.match(written.staleTemplate ?? '', /template:1:/);
     assert.equal(readFileSync(file, 'utf8'), 'b = host=10.0.0.2');
     rmSync(join(folder, 'template'));
-    assert.match((await config.write(viewAt('10.0.0.1'), never)).staleTemplate ?? '', /ENOENT/);
+    assert.match((await config.write(viewAt('10.0.0.1'), never)).staleTemplate ?? '', /no such file/);
     assert.equal(readFileSync(file, 'utf8'), 'b = host=10.0.0.1');
   });
 

@@ -11,6 +11,8 @@ import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { readSiteFile, replaceSiteFile } from '../../src/setup/update/site-file.js';
 import { parseTemplate } from '../../src/setup/update/template-entries.js';
 import { mergeTemplate, type Merged, type MergeRequest } from '../../src/setup/update/template-merge.js';
+import { editable } from '../../src/util/editable-text.js';
+import { forAll } from '../support/property.js';
 
 const old = `[databases]
 * = host={{.Host}}
@@ -73,6 +75,23 @@ describe("the update of a site's template", () => {
 
   it('keeps Windows line breaks, and uses them for new lines', () => {
     assert.equal(merge(old.replaceAll('\n', '\r\n')).text, updated.replaceAll('\n', '\r\n'));
+  });
+
+  it("keeps the bytes of the site's own lines, however the file was saved", async () => {
+    await forAll(100, (draw) => {
+      const newline = draw.one('\n', '\r\n');
+      const own = draw.many(
+        4,
+        (at) => `${draw.one('', '\t')}own${at}=${draw.text(4, ['\xfc', '\xc3\xbc', ' ', ';'])}`,
+      );
+      const lines = old.trimEnd().split('\n');
+      for (const line of own) lines.splice(draw.one(1, lines.length), 0, line);
+      const mark = draw.one('', '\xef\xbb\xbf');
+      const file = editable(Buffer.from(mark + lines.join(newline) + newline, 'latin1'));
+      const saved = file.toBytes(merge(file.text).text).toString('latin1');
+      for (const line of [`${mark}[databases]`, ...own, 'max_client_conn = 10000'])
+        assert.ok(saved.split(newline).includes(line), line);
+    });
   });
 
   it('recognizes a default that is spaced differently, or ends the file without a line break', () => {

@@ -1,15 +1,17 @@
-import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { WrittenConfig } from '../../domain/bouncer-config.js';
 import type { EndpointConfig, EndpointName } from '../../domain/endpoints.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import type { RouteView } from '../../domain/route-view.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
+import { templateText } from '../../templates/template-text.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { ifExists } from '../../util/if-exists.js';
+import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import type { BouncerAbilities } from '../abilities.js';
+import { settingProblem } from '../dialect.js';
 import { leadsTo } from '../ini.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type Settings } from './derive.js';
@@ -37,7 +39,7 @@ export interface EndpointIniOptions {
   readonly endpoint: EndpointName;
   readonly port: number;
   readonly derive: (from: Derivation) => Derived;
-  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'>;
+  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
   readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
   readonly timeout: Milliseconds;
 }
@@ -56,6 +58,8 @@ export class EndpointIni implements EndpointConfig {
   #text: string | undefined;
   #local: Settings = {};
   #lookedAt: Milliseconds | undefined;
+  /** The local settings, as JSON, that PgBouncer is known to accept. */
+  #accepted = '{}';
 
   constructor(options: EndpointIniOptions) {
     const folder = dirname(options.pooled.name);
@@ -96,19 +100,22 @@ export class EndpointIni implements EndpointConfig {
 
   /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */
   async #look(signal: AbortSignal): Promise<void> {
-    this.#local = await readLocal(this.#localFile, this.#options.timeout, signal);
+    const local = await readLocal(this.#localFile, this.#options.timeout, signal);
+    const isNew = JSON.stringify(local) !== this.#accepted;
+    const dialect = isNew ? await this.#options.pooled.dialect?.(signal) : undefined;
+    for (const [name, value] of Object.entries(local)) {
+      const why = settingProblem(name, String(value), dialect);
+      if (why !== undefined) throw new PgcmError('bad-template', `${this.#localFile}: ${why}`);
+    }
+    if (dialect !== undefined) this.#accepted = JSON.stringify(local);
+    this.#local = local;
     this.#lookedAt = monotonic();
   }
 }
 
 async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<Settings> {
-  const text = await runWithDeadline(`reading ${path}`, timeout, signal, (on) =>
-    ifExists(readFile(path, { encoding: 'utf8', signal: on })),
-  ).catch((cause: unknown) => {
-    if (cause instanceof PgcmError) throw cause;
-    throw new PgcmError('unavailable', `pgcm proxy cannot read ${path}: ${describeError(cause)}`, { cause });
-  });
-  const entries = linesOf(text?.replace(/^\uFEFF/, '') ?? '').flatMap(
+  const bytes = await ifExists(readUserBytes(path, { limit: LARGE_FILE, timeout, signal }));
+  const entries = linesOf(bytes === undefined ? '' : templateText(bytes, path)).flatMap(
     ({ section, text: line, entry }, at) => {
       const isSetting = section === '' || section === 'pgbouncer';
       if (isSetting && entry !== undefined) return [[entry.key, entry.value] as const];

@@ -7,7 +7,8 @@ import { settingsOf, withEntries } from './derive.js';
  * hosts succeeds. This function keeps one host of each list in that case.
  */
 export function withVerifiableHosts(ini: string): string {
-  if (settingsOf(ini)['server_tls_sslmode'] !== 'verify-full' || !/host\s*=\s*\S*,/.test(ini)) return ini;
+  if (settingsOf(ini)['server_tls_sslmode']?.toLowerCase() !== 'verify-full' || !/host\s*=\s*\S*,/.test(ini))
+    return ini;
   return withEntries(ini, 'databases', (parameters) =>
     parameters.map(([name, value]) =>
       name === 'host' && value.includes(',')

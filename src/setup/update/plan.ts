@@ -6,6 +6,7 @@ import { loadConfig } from '../../config/load.js';
 import type { Config } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { PgBouncerIni } from '../../pgbouncer/pgbouncer-ini.js';
+import { encodeExactly } from '../../util/editable-text.js';
 import { newTemplate } from '../bouncer.js';
 import { extraEndpoints, extraEndpointsIn, pooledEndpoint, type LocalEndpoint } from '../endpoints.js';
 import { places } from '../places.js';
@@ -60,13 +61,18 @@ async function planTemplate(
   signal: AbortSignal,
 ): Promise<FileUpdate> {
   const file = await readSiteFile(options['pgbouncer-config-template-file']);
+  const how = { configFile: options['pgbouncer-config-file'], timeout: 5_000, readers: [] };
   const check = (templateFile: string): Promise<unknown> =>
-    PgBouncerIni.open({ templateFile, configFile: options['pgbouncer-config-file'], timeout: 5_000 }, signal);
+    PgBouncerIni.open({ ...how, templateFile }, signal);
   // The running proxy ignores a broken template, but would not start again with it.
   await check(file.path);
   const port = options['probe-port'];
   const [released, wanted] = [await releasedTemplates(host, port), await newTemplate(host, port)];
-  const own = file.text.replace(/^\uFEFF/, '');
+  const own = file.text;
+  if (own.includes('\r') && !own.includes('\n')) {
+    const why = 'its lines end with CR alone. Save it with LF as line end, and run this command again';
+    throw new PgcmError('refused', `cannot update ${file.path} on ${hostname()}: ${why}`);
+  }
   const [included, pinned] = [await includedBy(system, own), await pinnedByFileLimit(system, wanted)];
   if (!options['destroy-sockets']) {
     pinned.set(
@@ -76,8 +82,7 @@ async function planTemplate(
   }
   const merged = mergeTemplate({ own, released, wanted, included, pinned });
   await inTemporaryFile(merged.text, check);
-  const mark = own === file.text ? [] : ['removed the byte order mark, which PgBouncer cannot read'];
-  return { ...merged, file, changed: [...mark, ...merged.changed] };
+  return { ...merged, file };
 }
 
 /** Reads the files that a template includes, directly or not, with the rights of PgBouncer. */
@@ -159,7 +164,7 @@ async function inTemporaryFile(text: string, use: (path: string) => Promise<unkn
   const folder = await mkdtemp(join(tmpdir(), 'pgcm-update-'));
   try {
     const path = join(folder, 'updated');
-    await writeFile(path, text, { mode: 0o600 });
+    await writeFile(path, encodeExactly(text), { mode: 0o600 });
     await use(path);
   } finally {
     await rm(folder, { recursive: true });

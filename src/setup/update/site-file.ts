@@ -1,15 +1,14 @@
-import { isUtf8 } from 'node:buffer';
 import { constants, open } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { describeError, PgcmError } from '../../domain/errors.js';
+import { editable, type EditableText } from '../../util/editable-text.js';
+import { formatSize } from '../../util/sizes.js';
+import { LARGE_FILE } from '../../util/user-file.js';
 import type { Access, System } from '../system.js';
 
 /** A configuration file that the site may have edited, with any editor. */
-export interface SiteFile {
+export interface SiteFile extends EditableText {
   readonly path: string;
-  readonly text: string;
-  /** Latin-1 stands for every encoding other than UTF-8, because it keeps each byte as it is. */
-  readonly encoding: 'utf8' | 'latin1';
   readonly access: Access;
 }
 
@@ -21,16 +20,15 @@ export async function readSiteFile(path: string): Promise<SiteFile> {
   const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = constants;
   try {
     const file = await open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
-    const [{ uid, gid, mode }, bytes] = await Promise.all([file.stat(), file.readFile()]).finally(() =>
-      file.close(),
-    );
-    const encoding = isUtf8(bytes) ? 'utf8' : 'latin1';
-    return {
-      path,
-      text: bytes.toString(encoding),
-      encoding,
-      access: { owner: `${uid}:${gid}`, mode: mode & 0o777 },
-    };
+    try {
+      const found = await file.stat();
+      if (!found.isFile()) throw new Error('it is not a regular file');
+      if (found.size > LARGE_FILE) throw new Error(`it is larger than ${formatSize(LARGE_FILE)}`);
+      const access = { owner: `${found.uid}:${found.gid}`, mode: found.mode & 0o777 };
+      return { ...editable(await file.readFile()), path, access };
+    } finally {
+      await file.close();
+    }
   } catch (error) {
     const isLink = error instanceof Error && 'code' in error && error.code === 'ELOOP';
     const why = isLink
@@ -45,11 +43,11 @@ export async function readSiteFile(path: string): Promise<SiteFile> {
 
 /** Keeps a copy of the file, and replaces it. Earlier copies stay. @returns the path of the copy */
 export async function replaceSiteFile(system: System, file: SiteFile, text: string): Promise<string> {
-  const { path, encoding, access } = file;
+  const { path, access } = file;
   let copy = `${path}.before-update`;
   for (let number = 2; (await system.read(copy)) !== undefined; number += 1)
     copy = `${path}.before-update.${number}`;
-  await system.write(copy, Buffer.from(file.text, encoding), access);
-  await system.write(path, Buffer.from(text, encoding), access);
+  await system.write(copy, file.toBytes(file.text), access);
+  await system.write(path, file.toBytes(text), access);
   return copy;
 }

@@ -1,15 +1,15 @@
 import { X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import type { Config } from '../config/options.js';
 import { hasCode } from '../domain/errors.js';
 import type { NodeApi } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { isAppIdentity } from '../setup/app-names.js';
+import { readPemFile } from '../util/pem.js';
 
 /** Whether this host has joined with the token for application hosts. Every user can read its certificate. */
 export async function isAppHost(config: Pick<Config, 'api-tls-cert'>): Promise<boolean> {
   try {
-    const { subject } = new X509Certificate(await readFile(config['api-tls-cert']));
+    const { subject } = new X509Certificate((await readPemFile(config['api-tls-cert'], 'certificate')).pem);
     return isAppIdentity(/^CN=(.*)$/m.exec(subject)?.[1] ?? '');
   } catch {
     // There is no certificate, or another check reports what is wrong with it.

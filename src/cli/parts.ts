@@ -1,8 +1,7 @@
-import { readFile } from 'node:fs/promises';
 import { options, type Config } from '../config/options.js';
 import { allowedBy } from '../config/network-kinds.js';
 import { pgbouncerSockets } from '../config/relations.js';
-import { describeError, PgcmError } from '../domain/errors.js';
+import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { createEtcd, type Etcd, type EtcdOptions } from '../etcd/client/client.js';
@@ -18,6 +17,7 @@ import { PgBouncer } from '../pgbouncer/console.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { ports } from '../setup/places.js';
 import { Certificates, type Pem } from '../util/certificates.js';
+import { readPemFile } from '../util/pem.js';
 import { runServices, type Service } from '../util/service-group.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
@@ -157,17 +157,8 @@ export async function postgresTls(
   config: Pick<Config, 'postgres-tls' | 'postgres-tls-ca'>,
 ): Promise<PostgresTls | undefined> {
   const { 'postgres-tls': mode, 'postgres-tls-ca': file } = config;
-  const ca = await optionalFile('postgres-tls-ca', file);
+  const ca = file === '' ? undefined : (await readPemFile(file, 'certificate')).pem;
   return mode === 'disable' ? undefined : { mode, ca };
-}
-
-async function optionalFile(option: string, path: string): Promise<Buffer | undefined> {
-  if (path === '') return undefined;
-  try {
-    return await readFile(path);
-  } catch (cause) {
-    throw new PgcmError('usage', `${option}: ${describeError(cause)}`, { cause });
-  }
 }
 
 /** The certificate and token for requests to the failover API of each node. */

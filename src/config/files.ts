@@ -1,9 +1,14 @@
 import { createHash } from 'node:crypto';
-import { readFile, stat } from 'node:fs/promises';
-import { describeError, hasCode, PgcmError } from '../domain/errors.js';
-import { runWithDeadline } from '../util/deadline.js';
+import { stat } from 'node:fs/promises';
+import { hasCode, PgcmError } from '../domain/errors.js';
+import { readPemFile } from '../util/pem.js';
+import { readUserText, SMALL_FILE } from '../util/user-file.js';
+import { doubtAboutText } from './doubts.js';
 import { declaration, isOptionName, optionNames, type CommandName, type OptionName } from './options.js';
 import { origins, type Origin } from './sources.js';
+import type { TomlFile } from './toml-file.js';
+
+export { readTomlFile } from './toml-file.js';
 
 /** A configuration while it is being loaded. */
 export interface Draft {
@@ -31,12 +36,14 @@ export async function useFiles(
     const file = draft.values[name];
     if (typeof file !== 'string' || file === '') continue;
     const { secretFor, pem } = declaration(name);
+    const warn = (text: string): void => void warnings.push(`${name}: ${text}`);
     try {
-      if (pem !== undefined) await checkPem(file, pem, signal);
+      const damage = pem && (await readPemFile(file, pem, signal)).damage;
+      if (damage !== undefined) warn(damage);
       if (pem === 'private key' && (await isWorldReadable(file)))
         warnings.push(worldReadableWarning(name, file));
       if (secretFor !== undefined && isOptionName(secretFor) && winsOver(draft, name, secretFor)) {
-        draft.values[secretFor] = await readSecret(file, secretFor, signal);
+        draft.values[secretFor] = await readSecret(file, secretFor, warn, signal);
         if (await isWorldReadable(file)) warnings.push(worldReadableWarning(name, file));
       }
     } catch (error) {
@@ -64,51 +71,21 @@ export function worldReadableWarning(what: string, file: string): string {
   return `${what}: every user of this machine can read ${file}. Run: chmod o-r ${file}`;
 }
 
-async function readSecret(path: string, of: OptionName, signal: AbortSignal): Promise<string> {
-  const [line = ''] = (await readTextFile(path, signal)).split(/\r?\n/);
+/** @param warn receives each doubt about a usable secret */
+async function readSecret(
+  path: string,
+  of: OptionName,
+  warn: (text: string) => void,
+  signal: AbortSignal,
+): Promise<string> {
+  const [line = '', next = ''] = (await readUserText(path, { limit: SMALL_FILE, signal })).split('\n', 2);
   if (line === '') throw new PgcmError('usage', `${path}: its first line is empty`);
   const reading = declaration(of).kind.read(line);
   if (!reading.ok) throw new PgcmError('usage', `${path}: its first line ${reading.why}`);
+  const isComment = line.startsWith('#') && next !== '';
+  const doubt = isComment ? 'looks like a comment, but pgcm uses it as the value' : doubtAboutText(line);
+  if (doubt !== undefined) warn(`${path}: its first line ${doubt}`);
   return line;
-}
-
-async function checkPem(path: string, pem: string, signal: AbortSignal): Promise<void> {
-  const text = await readTextFile(path, signal);
-  const wanted =
-    pem === 'certificate' ? /-----BEGIN (TRUSTED )?CERTIFICATE-----/ : /-----BEGIN [A-Z ]*PRIVATE KEY-----/;
-  if (!wanted.test(text)) throw new PgcmError('usage', `${path}: does not contain a ${pem} in PEM format`);
-}
-
-export interface TomlFile {
-  readonly path: string;
-  readonly table: Readonly<Record<string, unknown>>;
-  /** The line number (1-based) of a top-level key. */
-  lineOf(key: string): number;
-}
-
-/** @throws PgcmError with the code `usage` if the file is unreadable or is not valid TOML */
-export async function readTomlFile(path: string, signal: AbortSignal): Promise<TomlFile> {
-  const text = await readTextFile(path, signal);
-  // The parser is loaded only here, so that `pgcm --help` stays fast.
-  const { parse, TomlError } = await import('smol-toml');
-  try {
-    return { path, table: parse(text), lineOf: (key) => lineOf(text, key) };
-  } catch (error) {
-    if (!(error instanceof TomlError)) throw error;
-    // Use only the first line of the message. The rest quotes the file, and could contain a password.
-    const what = (error.message.split('\n')[0] ?? '').replace('Invalid TOML document: ', '');
-    throw new PgcmError('usage', `${path}:${error.line}:${error.column}: not valid TOML: ${what}`);
-  }
-}
-
-/** Returns the line number of a key, or 1 if it is not found. The TOML parser does not report where a key is. */
-function lineOf(text: string, key: string): number {
-  const starts = [`${key}=`, `"${key}"=`, `'${key}'=`, `[${key}]`, `[[${key}]]`, `${key}.`];
-  const at = text.split('\n').findIndex((line) => {
-    const bare = line.replace(/\s/g, '');
-    return starts.some((start) => bare.startsWith(start));
-  });
-  return at + 1 || 1;
 }
 
 /**
@@ -122,49 +99,10 @@ export function hashOf({ table }: TomlFile): string {
   return createHash('sha256').update(JSON.stringify(plain)).digest('hex').slice(0, 16);
 }
 
-/** The timeout for reading a file. Without it, a read from a network mount could hang forever. */
-const FILE_TIMEOUT = 10_000;
-
-/** @throws PgcmError `usage` if the file cannot be read or is not UTF-8 */
-export async function readTextFile(path: string, signal: AbortSignal): Promise<string> {
-  let bytes: Buffer;
-  try {
-    bytes = await runWithDeadline(`reading ${path}`, FILE_TIMEOUT, signal, async (inner) => {
-      await refuseSpecialFile(path);
-      return await readFile(path, { signal: inner });
-    });
-  } catch (error) {
-    if (signal.aborted) throw error;
-    throw new PgcmError('usage', `${path}: cannot be read: ${plainReason(error)}`, { cause: error });
-  }
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch (cause) {
-    throw new PgcmError('usage', `${path}: is not UTF-8 text`, { cause });
-  }
-}
-
-/**
- * Refuses files that could block pgcm or fill its memory. Opening a named pipe blocks until another program writes to
- * the pipe. Until then, not even process.exit can end pgcm. Reading /dev/zero fills the memory. A pipe from the shell's
- * process substitution, `<(command)`, is allowed, because it is already open.
- */
-async function refuseSpecialFile(path: string): Promise<void> {
-  const found = await stat(path);
-  const fromShell = found.isFIFO() && /^\/(dev|proc)\//.test(path);
-  if (found.isFile() || fromShell || path === '/dev/null') return;
-  throw new PgcmError('usage', found.isDirectory() ? 'this is a folder' : 'this is not a regular file');
-}
-
 /** Whether all users of this machine may read the file. */
 export async function isWorldReadable(path: string): Promise<boolean> {
-  return ((await stat(path)).mode & 0o004) !== 0;
-}
-
-/**
- * Removes the error code and the path from an error such as `ENOENT: no such file or directory, open '/x'`. The caller
- * puts the path in front of the result.
- */
-function plainReason(error: unknown): string {
-  return describeError(error).replace(/^E[A-Z]+: (.*?), \w+( '.*')?$/, '$1');
+  return stat(path).then(
+    ({ mode }) => (mode & 0o004) !== 0,
+    () => false,
+  );
 }

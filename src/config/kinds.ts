@@ -143,6 +143,7 @@ export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Millisec
   return textKind('DURATION', read, formatDuration, {
     readToml: (value) => {
       if (typeof value === 'string') return read(value);
+      if (value === 0) return read('0');
       // pgcm's predecessor, pgsql-cluster-manager, treats a number without a unit as nanoseconds. But the
       // administrator probably means seconds. pgcm refuses such a number instead of guessing the unit.
       if (typeof value === 'number') return wrong(`${value} has no unit, did you mean "${value}s"?`);
@@ -212,9 +213,13 @@ export function choice<const T extends string>(...values: readonly T[]): Kind<T>
   );
 }
 
+const MAX_VALUES = 1_000;
+
 interface ListRules {
   readonly distinct?: boolean;
   readonly empty?: 'allowed' | 'refused';
+  /** Splits a text into values. By default, spaces and commas separate them. */
+  readonly split?: (text: string) => readonly string[];
 }
 
 /**
@@ -223,9 +228,10 @@ interface ListRules {
  */
 export function list<T>(
   element: Kind<T>,
-  { distinct = false, empty = 'refused' }: ListRules = {},
+  { distinct = false, empty = 'refused', split = (text) => text.split(/[\s,]+/) }: ListRules = {},
 ): Kind<readonly T[]> {
   const gather = (readings: readonly Reading<T>[]): Reading<readonly T[]> => {
+    if (readings.length > MAX_VALUES) return wrong(`has more than ${MAX_VALUES} values, which is the limit`);
     const reasons = readings.flatMap((reading) => (reading.ok ? [] : [reading.why]));
     if (reasons.length > 0) return wrong(reasons.join('; '));
     const values = readings.flatMap((reading) => (reading.ok ? [reading.value] : []));
@@ -236,8 +242,7 @@ export function list<T>(
   };
   const read = (value: string): Reading<readonly T[]> =>
     gather(
-      value
-        .split(/[\s,]+/)
+      split(value)
         .filter((part) => part !== '')
         .map((part) => element.read(part)),
     );
@@ -253,6 +258,16 @@ export function list<T>(
     toToml: (values) => `[${values.map((value) => element.toToml(value)).join(', ')}]`,
     toText: (values) => values.map((value) => element.toText(value)).join(','),
   };
+}
+
+/** A list of folders. After a full path, a space begins a new value only if a slash follows it. */
+export function folders(): Kind<readonly string[]> {
+  const split = (text: string): readonly string[] =>
+    text.split(',').flatMap((part) => {
+      const bare = part.trim();
+      return bare.startsWith('/') ? bare.split(/\s(?=\/)/).map((one) => one.trim()) : bare.split(/\s+/);
+    });
+  return list(path('refused'), { split });
 }
 
 /**

@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { lstat } from 'node:fs/promises';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import {
   type CommandName,
@@ -8,7 +8,9 @@ import {
   optionNames,
   options,
 } from './options.js';
+import { doubtsAbout } from './doubts.js';
 import { worldReadableWarning, hashOf, isWorldReadable, rank, readTomlFile, useFiles } from './files.js';
+import { settlePaths } from './paths.js';
 import { unusualSettings, relations } from './relations.js';
 import {
   fromEnvironment,
@@ -65,7 +67,11 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
 
   const problems = [...request.problems, ...[...sources].reverse().flatMap((source) => source.problems)];
   const warnings = sources.flatMap((source) => source.warnings);
-  const { values, origins, wrong } = merge(sources.flatMap((source) => source.candidates));
+  const candidates = sources.flatMap((source) => source.candidates);
+  const { values, origins, wrong } = merge(candidates);
+  const inUse = candidates.filter(({ name, origin }) => origins.get(name) === origin && uses(command, name));
+  warnings.push(...inUse.flatMap(doubtsAbout));
+  settlePaths(values, command);
   problems.push(...wrong.map(({ where, why }) => `${where}: ${why}`));
 
   const suspect = new Set(wrong.map(({ name }) => name));
@@ -158,7 +164,9 @@ async function readFile(
   signal: AbortSignal,
 ): Promise<{ readonly source: Source; readonly read: Loaded['file'] }> {
   const empty: Source = { candidates: [], problems: [], warnings: [] };
-  const [path = existsSync(DEFAULT_FILE) ? DEFAULT_FILE : ''] = named
+  // A dead symbolic link counts as a file, so that pgcm reports it instead of using the defaults.
+  const usual = await lstat(DEFAULT_FILE).then(() => DEFAULT_FILE, () => ''); // oxfmt-ignore
+  const [path = usual] = named
     .flatMap((source) => source.candidates)
     .filter(({ name }) => name === 'config-file')
     .flatMap(({ reading }) => (reading.ok ? [reading.value] : []));

@@ -1,12 +1,16 @@
 import { BlockList, isIPv6 } from 'node:net';
-import { parseAddress, quote } from '../domain/address.js';
+import { misreadHost, parseAddress, quote } from '../domain/address.js';
 import { describeError } from '../domain/errors.js';
 import { text, type Kind, type Reading } from './kinds.js';
 import type { CommandName } from './options.js';
 
 /** Creates an option type (`Kind`) for an address, a network or a URL. The value is validated, but not normalised. */
-function addressKind(label: string, refusal: (value: string) => string | undefined): Kind<string> {
-  const base = text({ empty: 'refused' }, label);
+function addressKind(
+  label: string,
+  refusal: (value: string) => string | undefined,
+  empty: 'allowed' | 'refused' = 'refused',
+): Kind<string> {
+  const base = text({ empty }, label);
   const read = (value: string): Reading<string> => {
     const reading = base.read(value);
     if (!reading.ok) return reading;
@@ -40,8 +44,13 @@ export function bindAddress(): Kind<string> {
 export function httpAddress(): Kind<string> {
   return addressKind('HOST[:PORT]|off', (value) => {
     if (value === 'off' || isIPv6(value)) return undefined;
+    if (/^[1-9]\d*$/.test(value))
+      return `${quote(value)} is only a port: write 127.0.0.1:${value}, or :${value} for all addresses of this machine`;
+    if (/^(off|false|no|none|disabled?)$/i.test(value)) return `${quote(value)}: to serve no HTTP, write off`;
     const withPort = /:[^\]]*$/.test(value) ? value : `${value}:0`;
-    return refusedHostPort(withPort, { host: 'optional', lowestPort: 0 });
+    return refusedHostPort(withPort, { host: 'optional', lowestPort: 0 })?.replace(quote(withPort), () =>
+      quote(value),
+    );
   });
 }
 
@@ -66,8 +75,18 @@ function refusedHostPort(value: string, { host, lowestPort }: HostPortRules): st
       ? undefined
       : `${quote(value)}: the text in brackets is not an IPv6 address`;
   return /^[\w.-]+$/.test(name)
-    ? undefined
+    ? refusedHost(name, value)
     : `${quote(value)}: the text before the port is neither a host name nor an address`;
+}
+
+function refusedHost(host: string, value: string): string | undefined {
+  const why = misreadHost(host);
+  return why && `${quote(value)}: ${why}`;
+}
+
+/** A host, as the program that gets the value understands it. Only an address that would be misread is refused. */
+export function hostText(empty: 'allowed' | 'refused'): Kind<string> {
+  return addressKind('HOST', (value) => refusedHost(value.replace(/:\d+$/, ''), value), empty);
 }
 
 /** The URL of an etcd server, such as `https://etcd1:2379`. Without a scheme, http is used. */
@@ -91,11 +110,13 @@ function refusedUrl(url: string, value: string, whose: string, usualPort: number
   // Leave the URL out of the message, because the text before the @ may contain a password.
   if (url.includes('@')) return `a URL must not contain a user: use ${whose}-user and ${whose}-password-file`;
   if (!URL.canParse(url)) return `${quote(value)} is not a URL such as http://127.0.0.1:${usualPort}`;
-  const { protocol, pathname, search, hash } = new URL(url);
+  const { protocol, hostname, pathname, search, hash } = new URL(url);
   if (protocol !== 'http:' && protocol !== 'https:') return `${quote(value)} is neither http nor https`;
   if (pathname !== '/' || search !== '' || hash !== '')
     return `${quote(value)}: write only the scheme, the host and the port`;
-  return undefined;
+  if (!/^[\w.-]+$|^\[/.test(hostname)) return `${quote(value)} is not one host name or address`;
+  // `hostname` will not do, because the URL parser has already misread it.
+  return refusedHost(/\/\/([^:/]*)/.exec(url)?.[1] ?? '', value);
 }
 
 /** A network such as `10.0.0.0/24` or `2001:db8::/64`, or a single IP address. */

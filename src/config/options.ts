@@ -5,6 +5,7 @@ import {
   choice,
   duration,
   durationOr,
+  folders,
   integer,
   list,
   path,
@@ -18,6 +19,7 @@ import {
 import {
   bindAddress,
   etcdEndpoint,
+  hostText,
   hostPort,
   httpAddress,
   memberAddress,
@@ -136,7 +138,7 @@ export const options = {
 
   // Installation
   via: option({
-    kind: text({ empty: 'allowed' }, 'HOST'),
+    kind: hostText('allowed'),
     default: '',
     commands: ['join'],
     explain:
@@ -301,7 +303,7 @@ export const options = {
     explain: 'The database name of the admin console of PgBouncer.',
   }),
   'pgbouncer-socket-dir': option({
-    kind: list(path('refused')),
+    kind: folders(),
     default: ['/var/run/postgresql'],
     commands: daemons,
     explain:
@@ -1161,7 +1163,7 @@ export const options = {
       'ways to connect through PgBouncer: see docs/connect.md.',
   }),
   'uri-host': option({
-    kind: text({ empty: 'refused' }, 'HOST'),
+    kind: hostText('refused'),
     default: 'localhost',
     commands: ['show-uri'],
     explain: 'The host in a URI that leads to PgBouncer, for example the virtual address of the cluster.',

@@ -1,6 +1,7 @@
 import { isLoopback } from '../domain/address.js';
 import { formatDuration } from '../util/durations.js';
 import type { Config, OptionName } from './options.js';
+import { isSameFile } from './paths.js';
 
 /**
  * A consistency check on the options listed in `between`. The check runs only if the current command uses all of these
@@ -117,11 +118,21 @@ export const relations: readonly Relation[] = [
     between: ['output', 'pgbouncer-config-file'],
     check: (config) => {
       const file = config['pgbouncer-config-file'];
-      const same = config.output.find((output) => output.file === file);
+      const same = config.output.find((output) => isSameFile(output.file, file));
       return (
         same &&
         `the [[output]] block ${same.name} must not write ${file}, because this is PgBouncer's config file (option pgbouncer-config-file)`
       );
+    },
+  },
+  {
+    between: ['output', 'pgbouncer-config-file', 'pgbouncer-config-template-file', 'pgbouncer-users-file'],
+    check: (config) => {
+      const { output, 'pgbouncer-config-file': ini, 'pgbouncer-users-file': users } = config;
+      const templates = [config['pgbouncer-config-template-file'], ...output.map(({ template }) => template)];
+      const written = [ini, users, ...output.map(({ file }) => file)].filter((file) => file !== '');
+      const lost = templates.find((template) => written.some((file) => isSameFile(file, template)));
+      return lost && `pgcm proxy would overwrite the template ${lost}: the generated file needs another path`;
     },
   },
   {

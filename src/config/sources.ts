@@ -1,3 +1,4 @@
+import { quote } from '../domain/address.js';
 import {
   type CommandName,
   commandNames,
@@ -9,8 +10,9 @@ import {
   variableName,
 } from './options.js';
 import type { Reading } from './kinds.js';
+import { isSameFile } from './paths.js';
 import { didYouMean, suggest } from './suggest.js';
-import type { TomlFile } from './files.js';
+import type { TomlFile } from './toml-file.js';
 
 /** Where a value comes from. Each source overrides the sources before it in this list. */
 export const origins = ['default', 'file', 'environment', 'flag'] as const;
@@ -74,7 +76,9 @@ export function fromEnvironment(env: Environment): Source {
   });
   const variables = flagNames.map(variableName);
   const problems: string[] = [];
-  const warnings: string[] = [];
+  const warnings = Object.keys(env)
+    .filter((key) => !key.startsWith('PGCM_') && variables.includes(key.toUpperCase()))
+    .map((key) => `${key}: this variable has no effect${didYouMean(key.toUpperCase())}`);
   for (const unknown of Object.keys(env).filter(
     (key) => key.startsWith('PGCM_') && !variables.includes(key),
   )) {
@@ -95,14 +99,14 @@ export function fromFile(file: TomlFile): Source {
   const problems: string[] = [];
   const { path, table } = file;
   for (const [key, value] of Object.entries(table)) {
-    const where = `${path}:${file.lineOf(key)}: ${key}`;
+    const where = `${path}:${file.lineOf(key)}: ${/^[\w.-]{1,60}$/.test(key) ? key : quote(key)}`;
     if (!isOptionName(key)) {
       const hint = hintForTable(key, value) ?? didYouMean(suggest(key, optionNames));
       problems.push(`${where}: no such option${hint}`);
     } else if (key === 'config-file') {
       // Allow `config-file` to be empty or to point to the file being read. The output of `pgsql-cluster-manager
       // show-config` contains such a line, and should work as a configuration file.
-      if (value !== '' && value !== path)
+      if (value !== '' && !(typeof value === 'string' && isSameFile(value, path)))
         problems.push(`${where}: a configuration file cannot name another configuration file`);
     } else {
       candidates.push({ name: key, origin: 'file', where, reading: declaration(key).kind.readToml(value) });

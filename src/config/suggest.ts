@@ -3,6 +3,7 @@ export function suggest(unknown: string, known: readonly string[]): string | und
   const wanted = unknown.toLowerCase().replaceAll('_', '-');
   const limit = Math.max(1, Math.floor(wanted.length / 4));
   const near = known
+    .filter((name) => Math.abs(name.length - wanted.length) <= limit)
     .map((name) => ({ name, distance: editDistance(wanted, name) }))
     .filter(({ distance }) => distance <= limit)
     .sort((a, b) => a.distance - b.distance);

@@ -21,6 +21,19 @@ export function parseAddress(text: string): Address {
   return (text.includes(':') ? canonicalV6(text) : text) as Address;
 }
 
+/**
+ * Says why a host that consists of numbers would lead to another address than its author means. The system reads
+ * 10.0.0.010 as 10.0.0.8, and 2379 as 0.0.9.75. Undefined for every other host.
+ */
+export function misreadHost(host: string): string | undefined {
+  if (/^[1-9]\d*$/.test(host)) return 'the host is only a number';
+  if (!/^\d+(\.\d+)+\.?$/.test(host)) return undefined;
+  const octal = host.split('.').find((part) => part.startsWith('0') && Number(part) > 7);
+  return (
+    octal && `the address contains a number with a leading zero: write ${Number(octal)} instead of ${octal}`
+  );
+}
+
 /** Whether only programs on this machine can connect to `host:port`. */
 export function isLoopback(hostPort: string): boolean {
   return /^(localhost|127\.\d+\.\d+\.\d+|\[::1\]):\d+$/.test(hostPort);

@@ -1,4 +1,5 @@
 import { declaration, type OptionName } from '../config/options.js';
+import { withList } from '../config/toml-text.js';
 import { DATABASE_HOST } from './certificates.js';
 import type { Place } from './cluster-secrets.js';
 import { configText } from './config-text.js';
@@ -70,7 +71,7 @@ export function appHostConfig({ name }: Host, port: number, etcd: Settings): str
 
 /** Replaces the addresses of etcd in a configuration file. Everything else stays as it is. */
 export function withEndpoints(config: string, endpoints: readonly string[]): string {
-  return config.replace(/^etcd-endpoints = \[.*\]$/m, toToml({ 'etcd-endpoints': endpoints }, '').trim());
+  return withList(config, 'etcd-endpoints', endpoints);
 }
 
 export function toToml(settings: Settings, header = ''): string {

@@ -8,6 +8,7 @@ import { nameIn } from './app-names.js';
 import { localBouncer } from './bouncer.js';
 import { commonNameOf, expiryOf, isRenewalDue, publicKeyOf } from './certificates.js';
 import { readSecrets, type ClusterSecrets } from './cluster-secrets.js';
+import { editConfig } from './config-edit.js';
 import { withEndpoints } from './configuration.js';
 import { configuredEndpoints } from './endpoints.js';
 import { reading } from './etcd.js';
@@ -124,8 +125,7 @@ async function reloadBouncers({ system, signal }: Renewal): Promise<void> {
 async function updateEtcdEndpoints({ system, etcd, say, signal }: Renewal): Promise<void> {
   const members = await new EtcdAdmin(etcd).members(signal);
   const endpoints = members.flatMap(({ clientUrls }) => clientUrls);
-  const config = (await system.read(places.config)) ?? '';
-  if (await system.write(places.config, withEndpoints(config, endpoints), worldReadable)) {
+  if (await editConfig(system, (config) => withEndpoints(config, endpoints))) {
     say(`etcd now has the members ${endpoints.join(', ')}`);
   }
 }

@@ -1,13 +1,13 @@
 import { X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
-import { runWithDeadline, sleep } from './deadline.js';
+import { sleep } from './deadline.js';
 import { Latest } from './latest.js';
 import { LogOnce } from './log-once.js';
+import { chainFor, readPemFile, type PemFile, type PemKind } from './pem.js';
 import type { Service } from './service-group.js';
 
 /** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
@@ -22,8 +22,6 @@ export type PemPaths = Readonly<Record<keyof Pem, string>>;
 
 /** The time between two checks for new certificates. */
 const RELOAD_INTERVAL: Milliseconds = 10_000;
-
-const READ_TIMEOUT: Milliseconds = 10_000;
 
 /**
  * The certificates from one group of options, such as `api-tls-*`. In a daemon, this object runs as a service that
@@ -100,16 +98,25 @@ export class Certificates implements Pem, Service {
 }
 
 async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
-  const read = (path: string): Promise<Buffer | undefined> =>
-    path === ''
-      ? Promise.resolve(undefined)
-      : runWithDeadline(`reading ${path}`, READ_TIMEOUT, signal, (on) => readFile(path, { signal: on }));
-  const [ca, cert, key] = await Promise.all([read(paths.ca), read(paths.cert), read(paths.key)]);
-  const pem = { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) };
-  // Throws if the certificate or the key is invalid, or if they do not match.
-  createSecureContext(pem);
-  // createSecureContext does not validate the CA file. X509Certificate does: it throws if the file is invalid.
-  if (ca !== undefined) new X509Certificate(ca);
+  const read = async (path: string, kind: PemKind): Promise<PemFile | undefined> =>
+    path === '' ? undefined : readPemFile(path, kind, signal);
+  const [ca, chain, key] = await Promise.all([
+    read(paths.ca, 'certificate'),
+    read(paths.cert, 'certificate'),
+    read(paths.key, 'private key'),
+  ]);
+  // A list of CAs is of use without a damaged entry. A chain is not.
+  if (chain?.damage !== undefined) throw new PgcmError('usage', chain.damage);
+  const cert = chain && key ? chainFor(key.pem, chain.pem) : chain?.pem;
+  if (chain !== undefined && cert === undefined)
+    throw new PgcmError('usage', `${paths.key} is not the private key of the certificate in ${paths.cert}`);
+  const pem = { ...(ca && { ca: ca.pem }), ...(cert && { cert }), ...(key && { key: key.pem }) };
+  try {
+    createSecureContext(pem);
+  } catch (cause) {
+    const files = [paths.cert, paths.key].filter((path) => path !== '').join(' and ');
+    throw new PgcmError('usage', `OpenSSL does not accept ${files || paths.ca}`, { cause });
+  }
   return pem;
 }
 

@@ -1,5 +1,7 @@
+import { withText } from '../config/toml-text.js';
 import { describeError, PgcmError } from '../domain/errors.js';
 import type { EtcdVipStore } from '../etcd/stores/vip-store.js';
+import { editConfig } from '../setup/config-edit.js';
 import type { Host } from '../setup/host.js';
 import { places } from '../setup/places.js';
 import { worldReadable, type System } from '../setup/system.js';
@@ -9,6 +11,8 @@ import { assignments, placeFor } from './network.js';
 
 export interface Follower {
   readonly system: Pick<System, 'run' | 'succeeds' | 'read' | 'write' | 'enable'>;
+  /** Changes the configuration file. The default is editConfig(). */
+  readonly edit?: typeof editConfig;
   readonly store: Pick<EtcdVipStore, 'read' | 'report'>;
   /** Called only on a database host. */
   readonly host: () => Promise<Host>;
@@ -24,13 +28,12 @@ export interface Follower {
  * stays as it is. A host that cannot take the address reports why in etcd, for `pgcm status`.
  */
 export async function followVip(given: Follower): Promise<void> {
-  const { system, store, say, signal } = given;
-  const config = await system.read(places.config);
+  const { system, store, say, signal, edit = editConfig } = given;
   // This host has just left the cluster.
-  if (config === undefined) return;
+  if ((await system.read(places.config)) === undefined) return;
   const { address } = await store.read(signal);
   if (address === undefined) return;
-  if (await system.write(places.config, withVip(config, address), worldReadable)) {
+  if (await edit(system, (config) => withVip(config, address))) {
     say(address === '' ? 'the cluster has no virtual address now' : `the virtual address is now ${address}`);
   }
   if ((await system.read(places.caKey)) === undefined) return;
@@ -80,11 +83,5 @@ async function takePart(given: Follower, host: Host, vip: string): Promise<void>
 
 /** Sets or removes the option `vip` in a configuration file. Everything else stays as it is. */
 export function withVip(config: string, vip: string): string {
-  const line = vip === '' ? '' : `vip = "${vip}"\n`;
-  // Below the first table, the line would belong to that table.
-  const end = /^[ \t]*\[\[?[\w.-]+\]\]?[ \t]*(#.*)?$/m.exec(config)?.index ?? config.length;
-  const [top, tables] = [config.slice(0, end), config.slice(end)];
-  const old = /^[ \t]*(vip|"vip"|'vip')[ \t]*=.*\n?/m;
-  if (old.test(top)) return top.replace(old, line) + tables;
-  return line === '' ? config : top.replace(/[^\n]$/, '$&\n') + line + tables;
+  return withText(config, 'vip', vip || undefined);
 }

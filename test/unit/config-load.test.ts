@@ -8,9 +8,9 @@ import type { OptionName } from '../../src/config/options.js';
 import { pgbouncerSockets } from '../../src/config/relations.js';
 import { Interrupted } from '../../src/util/interrupt.js';
 import { load, problemsOf, temporaryFile } from '../support/config.js';
+import { selfSigned } from '../support/self-signed.js';
 
-const CERTIFICATE = '-----BEGIN CERTIFICATE-----\nx\n-----END CERTIFICATE-----\n';
-const KEY = '-----BEGIN EC PRIVATE KEY-----\nx\n-----END EC PRIVATE KEY-----\n';
+const { cert: CERTIFICATE, key: KEY } = selfSigned('test');
 
 describe('the sources of an option', () => {
   it('a flag overrides the environment, the environment overrides the file, and the file overrides the default', async () => {
@@ -108,7 +108,7 @@ describe('mistakes in the configuration', () => {
       other,
     ]);
     assert.deepEqual(await at(temporaryFile(Uint8Array.of(0x61, 0xff))), [
-      'config-file FILE: is not UTF-8 text',
+      'config-file FILE: is not UTF-8 text: line 1 has a character in another encoding, such as Latin-1. Save the file as UTF-8',
       other,
     ]);
     assert.match(
@@ -302,7 +302,10 @@ describe('password files and TLS files', () => {
     const flags = { 'pgbouncer-password-file': password('sésame  \r\nmore\n') };
     const { config, warnings } = await load({ command: 'proxy', flags });
     assert.equal(config['pgbouncer-password'], 'sésame  ');
-    assert.deepEqual(warnings, []);
+    assert.match(
+      warnings.join('\n'),
+      /^pgbouncer-password-file: \S+: its first line ends with a blank[^\n]*$/,
+    );
   });
 
   it('are not read by show-config, or by a command that does not use them', async () => {

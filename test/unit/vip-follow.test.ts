@@ -3,6 +3,7 @@ import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { VipReport } from '../../src/etcd/stores/vip-store.js';
 import { places } from '../../src/setup/places.js';
+import { worldReadable } from '../../src/setup/system.js';
 import { vipPlaces } from '../../src/setup/virtual-address.js';
 import { followVip, type Follower } from '../../src/vip/follow.js';
 import { FakeHost } from './vip-host.js';
@@ -20,6 +21,8 @@ describe('a host that follows the virtual address in etcd', () => {
     machine.events.length = 0;
     await followVip({
       system: machine,
+      edit: (system, change) =>
+        system.write(places.config, change(machine.files.get(places.config) ?? ''), worldReadable),
       store: {
         read: () => Promise.resolve({ address, reports: [] }),
         report: (one) => Promise.resolve(void (reported = one)),

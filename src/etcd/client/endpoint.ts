@@ -1,7 +1,7 @@
 import { hostname, networkInterfaces } from 'node:os';
 import { createSecureContext } from 'node:tls';
 import * as grpc from '@grpc/grpc-js';
-import { quote } from '../../domain/address.js';
+import { misreadHost, quote } from '../../domain/address.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { tlsHost } from '../../util/tls-host.js';
 
@@ -36,7 +36,7 @@ export function parseEndpoints(texts: readonly string[], tls: EtcdTls | undefine
   if (bad.length > 0) {
     throw new PgcmError(
       'usage',
-      `etcd-endpoints contains an invalid address: ${bad.join(', ')}. Write http://host:port, https://host:port or host:port`,
+      `etcd-endpoints contains an invalid address: ${bad.join(', ')}. Write http://host:port, https://host:port or host:port, without leading zeros in an address`,
     );
   }
   return texts.flatMap((text) => {
@@ -64,7 +64,8 @@ function endpointOf(text: string, url: URL, tls: EtcdTls | undefined): Endpoint 
 
 function parseUrl(text: string): URL | undefined {
   const withScheme = text.includes('://') ? text : `http://${text}`;
-  if (!URL.canParse(withScheme)) return undefined;
+  const [, host = ''] = /\/\/([^:/]*)/.exec(withScheme) ?? [];
+  if (!URL.canParse(withScheme) || misreadHost(host) !== undefined) return undefined;
   const url = new URL(withScheme);
   const bare = url.pathname === '/' && url.search === '' && url.hash === '' && url.username === '';
   return /^https?:$/.test(url.protocol) && bare && url.hostname !== '' ? url : undefined;

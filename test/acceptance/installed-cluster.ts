@@ -11,6 +11,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
 import { eventually } from '../support/eventually.js';
+import { commandsOf } from '../support/manual.js';
 
 const connection = 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass';
 
@@ -23,9 +24,10 @@ export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Pr
 
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
+  const [command = ''] = commandsOf('docs/operations.md', '1. Check first');
   let said = '';
   const isWell = async (): Promise<boolean> => {
-    const { status, stdout, stderr } = await hosts.run(host, 'pgcm status');
+    const { status, stdout, stderr } = await hosts.run(host, command);
     said = stdout + stderr;
     return status === 0 && stdout.includes('All is well.');
   };
@@ -54,7 +56,8 @@ export async function targetOf(hosts: Hosts, on: ReadmeHost): Promise<ReadmeHost
 export async function switchOver(hosts: Hosts, on: ReadmeHost): Promise<void> {
   await untilWell(hosts, on);
   const old = await primaryOf(hosts);
-  await hosts.check(on, 'pgcm failover', { timeoutMs: 120_000 });
+  const [failover = ''] = commandsOf('docs/operations.md', '2. Start the switchover');
+  await hosts.check(on, failover, { timeoutMs: 120_000 });
   assert.notEqual(await primaryOf(hosts), old);
 }
 

@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
+import { inlineCommandOf } from '../support/manual.js';
 import { databaseHosts, switchOver, untilWell } from './installed-cluster.js';
 
 export const onlyInFullRun = 'it builds and installs the Debian package, which takes minutes';
@@ -200,16 +201,18 @@ describe('the virtual address', () => {
   });
 
   it('can be changed, removed and added again', async () => {
+    const documented = (pattern: RegExp): string =>
+      inlineCommandOf('docs/vip.md', 'Show, change and remove it', pattern);
     assert.match(await said('app1', 'pgcm vip --remove'), /^1: .*only on a database host/);
     assert.match(await said('pg02', 'pgcm vip 10.0.0.200'), /^1: .*in use/);
     assert.match(
-      await said('pg02', 'pgcm vip 10.0.0.101'),
+      await said('pg02', documented(/^pgcm vip 10/)),
       /^0: .*Held by: pg02 .*pg01 may still have the old/,
     );
     assert.ok(await serves('10.0.0.101'));
     await follow('pg01', 'pg03');
     assert.deepEqual([await holders(), await holders('10.0.0.101')], [[], ['pg02']]);
-    await hosts.check('pg03', 'pgcm vip --remove');
+    await hosts.check('pg03', documented(/--remove/));
     await follow('pg01', 'pg02');
     assert.deepEqual(await holders('10.0.0.101'), []);
     assert.match(await said('pg01', 'pgcm vip'), /^0: The cluster has no virtual address/);

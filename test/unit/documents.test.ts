@@ -8,7 +8,16 @@ import { usages } from '../../src/cli/usage.js';
 import { commandNames, declaration, isOptionName } from '../../src/config/options.js';
 import { fromFlags } from '../../src/config/sources.js';
 import { packageFile } from '../../src/util/package-root.js';
-import { blocksIn, headingsIn, linesOf, sectionOf, spansIn, textOf } from '../support/manual.js';
+import {
+  blocksIn,
+  commandsOf,
+  headingsIn,
+  inlineCommandOf,
+  linesOf,
+  sectionOf,
+  spansIn,
+  textOf,
+} from '../support/manual.js';
 
 const root = packageFile('.');
 
@@ -149,6 +158,14 @@ describe('the commands and options in the documentation', () => {
       calls.flatMap(mistakesIn).filter((mistake) => !mistake.endsWith('the value is missing')),
       [],
     );
+  });
+
+  it('that the tests of installed hosts run are where these tests look for them', () => {
+    assert.equal(commandsOf('docs/operations.md', '1. Check first')[0], 'pgcm status');
+    assert.equal(commandsOf('docs/operations.md', '2. Start the switchover')[0], 'pgcm failover');
+    const ofVip = (pattern: RegExp): string =>
+      inlineCommandOf('docs/vip.md', 'Show, change and remove it', pattern);
+    assert.deepEqual([/^pgcm vip 10/, /--remove/].map(ofVip), ['pgcm vip 10.0.0.101', 'pgcm vip --remove']);
   });
 
   it('in the form of config.toml exist, and accept their values', () => {

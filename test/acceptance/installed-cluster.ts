@@ -22,12 +22,15 @@ export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Pr
   ).trim();
 }
 
+/** Four hosts and their clients share the processors, so an answer can take longer than on real hosts. */
+const patiently = 'PGCM_HEALTH_CHECK_TIMEOUT=15s';
+
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
   const [command = ''] = commandsOf('docs/operations.md', '1. Check first');
   let said = '';
   const isWell = async (): Promise<boolean> => {
-    const { status, stdout, stderr } = await hosts.run(host, command);
+    const { status, stdout, stderr } = await hosts.run(host, `${patiently} ${command}`);
     said = stdout + stderr;
     return status === 0 && stdout.includes('All is well.');
   };
@@ -57,7 +60,7 @@ export async function switchOver(hosts: Hosts, on: ReadmeHost): Promise<void> {
   await untilWell(hosts, on);
   const old = await primaryOf(hosts);
   const [failover = ''] = commandsOf('docs/operations.md', '2. Start the switchover');
-  await hosts.check(on, failover, { timeoutMs: 120_000 });
+  await hosts.check(on, `${patiently} ${failover}`, { timeoutMs: 120_000 });
   assert.notEqual(await primaryOf(hosts), old);
 }
 

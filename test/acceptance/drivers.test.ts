@@ -78,7 +78,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
   });
 
   it('after a new column, the command in docs/connect.md lets them continue without an error', async () => {
-    const documented = /^ {4}(.* RECONNECT)$/m.exec(
+    const documented = /^ {4}(PGPASSWORD=.*\n.*server_lifetime.*)$/m.exec(
       readFileSync(packageFile('docs/connect.md'), 'utf8'),
     )?.[1];
     await hosts.check('app1', `psql -Xc 'alter table written add note text' ${url('session')}`);

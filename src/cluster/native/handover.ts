@@ -58,7 +58,8 @@ export class Handover implements HandoverControl {
     let at = monotonic();
     const drained = this.#drain(from, to, signal).then(() => void (at = monotonic()));
     await coordination.requestMove({ id, from, timeline, to, handover }, signal, drained);
-    if (from !== member) return;
+    // A late request can name the member that has already become the primary.
+    if (from !== member || to === member) return;
     this.#own = { id, to, handover, at };
     onDue();
   }

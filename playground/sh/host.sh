@@ -62,14 +62,14 @@ card() { # up|down
 start() {
     card up
     # The host may run a different Debian release than this machine. Take systemd-nspawn and its libraries from the
-    # host's release.
+    # host's release. `pgcm update-setup` uses pidfd_getfd, which a real host has, but systemd-nspawn leaves out.
     libraries=$(echo "$folder"/build/root/usr/lib/*-linux-gnu)
     setsid sh -c 'echo $$ >"$0/cgroup.procs"; exec "$@"' "$cgroup" \
         "$folder"/build/root/lib*/ld-linux-*.so.* --library-path "$libraries:$libraries/systemd" \
         "$folder/build/nspawn/usr/bin/systemd-nspawn" --quiet --boot --directory="$own/root" --machine="$host" \
         --network-namespace-path="/run/netns/$host" --keep-unit --register=no --link-journal=no --resolv-conf=off \
         --timezone=off --console=read-only --capability=CAP_NET_ADMIN --bind-ro="$folder/hosts:/etc/hosts" \
-        </dev/null >"$own/console" 2>&1 &
+        --system-call-filter=pidfd_getfd </dev/null >"$own/console" 2>&1 &
     echo $! >"$own/pid"
     until on_host systemctl is-system-running --wait >"$own/state" 2>&1; do
         if ! kill -0 $! 2>/dev/null; then

@@ -26,7 +26,6 @@ type Host = (typeof hosts)[number];
 
 type Row = Readonly<Record<string, unknown>>;
 
-const pgcm = [process.execPath, programFile()] as const;
 const limitMs = 60_000;
 
 /**
@@ -41,6 +40,8 @@ export class Cluster {
   readonly folder = mkdtempSync('/tmp/pgcm-demo-');
   readonly #network: Network;
   readonly #programs: Programs;
+  /** The command that runs pgcm. */
+  readonly #pgcm: readonly [string, string];
   /** Every service requires this password, because any local user can connect to a loopback address. */
   readonly #password = randomBytes(16).toString('hex');
   readonly #environment: NodeJS.ProcessEnv;
@@ -65,6 +66,7 @@ export class Cluster {
   private constructor(network: Network, programs: Programs, signal: AbortSignal) {
     this.#network = network;
     this.#programs = programs;
+    this.#pgcm = [process.execPath, programs.pgcm ?? programFile()];
     this.#signal = AbortSignal.any([signal, this.#failure.signal]);
     this.#environment = {
       PATH: process.env['PATH'],
@@ -91,8 +93,8 @@ export class Cluster {
     this.#startPgcm('app01', 'proxy');
     // These members wait until `pgcm create` has created the cluster on pg01.
     for (const host of ['pg02', 'pg03'] as const) this.#startPgcm(host, 'supervise');
-    const create = [pgcm[1], 'create', '--config-file', this.#path('pg01', 'config.toml')];
-    await this.#run(pgcm[0], create);
+    const create = [this.#pgcm[1], 'create', '--config-file', this.#path('pg01', 'config.toml')];
+    await this.#run(this.#pgcm[0], create);
     this.#startPgcm('pg01', 'supervise');
     await this.until('pg01 accepts writes', async () => {
       const [row] = await this.#ask('pg01', 'SELECT pg_is_in_recovery() AS waits');
@@ -279,7 +281,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
     // Until pgcm proxy knows the primary, PgBouncer has no databases.
     const rendered = compileTemplate(text, template).render(sampleView());
     writeFileSync(file, rendered.slice(rendered.indexOf('[pgbouncer]')));
-    this.#writeCommand('pgcm', { PGCM_CONFIG_FILE: this.#path('app01', 'config.toml') }, pgcm);
+    this.#writeCommand('pgcm', { PGCM_CONFIG_FILE: this.#path('app01', 'config.toml') }, this.#pgcm);
     const { host, port, password } = this.pgbouncer;
     const psql = [join(this.#programs.postgres, 'psql'), '-h', host, '-p', String(port), '-U', 'app', 'app'];
     this.#writeCommand('psql', { LD_LIBRARY_PATH: this.#programs.libraries, PGPASSWORD: password }, psql);
@@ -317,7 +319,12 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
   }
 
   #startPgcm(host: Host, command: string): void {
-    this.#start(host, pgcm[0], [pgcm[1], command, '--config-file', this.#path(host, 'config.toml')]);
+    this.#start(host, this.#pgcm[0], [
+      this.#pgcm[1],
+      command,
+      '--config-file',
+      this.#path(host, 'config.toml'),
+    ]);
   }
 
   /** Starts a program that runs until the end of the demo. Its output goes to `<name>.log`. */

@@ -12,6 +12,8 @@ export interface Programs {
   readonly postgres: string;
   readonly etcd: string;
   readonly pgbouncer: string;
+  /** The default is the build of this checkout. */
+  readonly pgcm?: string;
   /** A value for LD_LIBRARY_PATH: the folders that contain the downloaded shared libraries. */
   readonly libraries: string;
 }

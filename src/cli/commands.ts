@@ -110,6 +110,14 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: ['systemd starts this command on a database host when a new host connects to port 8631.'],
     statuses: usual,
   },
+  'stop-postgres': {
+    summary: 'stop PostgreSQL cleanly when the host shuts down',
+    about: [
+      'systemd runs this command as the user postgres at a shutdown, after `pgcm supervise` has stopped. If supervise ' +
+        'still runs, it takes the stop for a failure of PostgreSQL.',
+    ],
+    statuses: usual,
+  },
   supervise: {
     summary: "publish the primary's address, and serve the failover API",
     about: [

@@ -12,7 +12,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
   },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
-  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service'] },
+  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service', 'stop-postgres'] },
 ];
 
 export interface Usage {
@@ -81,4 +81,5 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   'join-service': { examples: ['pgcm join-service'], options: [] },
+  'stop-postgres': { examples: ['runuser -u postgres -- pgcm stop-postgres'], options: [] },
 };

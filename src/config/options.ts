@@ -51,9 +51,12 @@ export const commandNames = [
   'renew',
   'update-setup',
   'join-service',
+  'stop-postgres',
 ] as const;
 
-const usingEtcd = commandNames.filter((name) => name !== 'token' && name !== 'update-setup');
+const usingEtcd = commandNames.filter(
+  (name) => name !== 'token' && name !== 'update-setup' && name !== 'stop-postgres',
+);
 
 export type CommandName = (typeof commandNames)[number];
 
@@ -662,14 +665,14 @@ export const options = {
   'postgres-socket-dir': option({
     kind: path('refused'),
     default: '/var/run/postgresql',
-    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
       'The socket folder of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
     default: 5432,
-    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
     explain: 'The port of the local PostgreSQL.',
   }),
   'postgres-user': option({
@@ -689,7 +692,7 @@ export const options = {
   'postgres-timeout': option({
     kind: duration(),
     default: 2_000,
-    commands: [...native, 'adopt'],
+    commands: [...native, 'adopt', 'stop-postgres'],
     explain:
       'How long the local PostgreSQL may take to answer a query of pgcm. During a switchover, pgcm ' +
       'queries the new primary to confirm that it accepts writes. Clients stay paused until pgcm has this ' +
@@ -714,14 +717,14 @@ export const options = {
   'replication-user': option({
     kind: text({ empty: 'refused' }),
     default: 'postgres',
-    commands: native,
+    commands: [...native, 'stop-postgres'],
     explain:
       'Only if pgcm runs PostgreSQL: the role that pgcm uses to update synchronous_standby_names on the ' +
       'local PostgreSQL. This role connects to the database postgres. Use a superuser, because pgcm also ' +
       'uses this role to promote PostgreSQL and to change settings.',
   }),
-  'replication-password': passwordOf('replication-user', native),
-  'replication-password-file': passwordFile('replication-password', native),
+  'replication-password': passwordOf('replication-user', [...native, 'stop-postgres']),
+  'replication-password-file': passwordFile('replication-password', [...native, 'stop-postgres']),
   'sync-standbys': option({
     kind: integer(1, 8),
     default: 1,
@@ -744,7 +747,7 @@ export const options = {
   'postgres-data-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config'],
+    commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
       'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
       'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
@@ -754,7 +757,7 @@ export const options = {
   'postgres-bin-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
+    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
     explain: 'The folder of the programs of PostgreSQL. If not set: /usr/lib/postgresql/VERSION/bin.',
   }),
   'agent-state-dir': option({

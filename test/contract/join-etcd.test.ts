@@ -11,6 +11,7 @@ import { signOwnCertificate } from '../../src/setup/identity.js';
 import { removeHost } from '../../src/setup/remove.js';
 import { hostStore } from '../../src/setup/roster.js';
 import { FakeLog } from '../fakes/log.js';
+import { stays } from '../support/eventually.js';
 import { forever } from './etcd-support.js';
 import { LoopbackHost } from './loopback-host.js';
 
@@ -106,5 +107,15 @@ describe('database hosts join a real etcd', () => {
     assert.equal(await join(late), false);
     assert.deepEqual(await members(), ['pg01', 'pg02', 'pg03']);
     assert.equal(await note(), 'The cluster survives the loss of any one host.');
+  });
+
+  it('a member that is alone starts no elections, which would unseat the leader when it returns', async () => {
+    const term = async (): Promise<string> => {
+      const call = { service: 'Maintenance', method: 'status', request: {}, what: 'status' } as const;
+      return (await onEtcd((etcd) => etcd.call<{ raftTerm: string }>(call, forever))).raftTerm;
+    };
+    await Promise.all(hosts.filter((one) => one !== first).map((one) => one.killEtcd()));
+    const before = await term();
+    await stays(async () => (await term()) === before, 3_000);
   });
 });

@@ -28,6 +28,7 @@ describe('the roles in etcd', () => {
       'renew',
       'update-setup',
       'join-service',
+      'stop-postgres',
       'vip',
     ];
     const users = commandNames.filter((name) => !others.includes(name));

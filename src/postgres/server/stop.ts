@@ -24,9 +24,11 @@ const POLL_INTERVAL: Milliseconds = 1;
 
 const SIGNAL_INTERVAL: Milliseconds = 20;
 
+export type StopOptions = Pick<ServerOptions, 'dataDirectory' | 'binDir' | 'local'>;
+
 /** Stops PostgreSQL, and everything else that uses the data directory. See `Server.stop`. */
 export async function stop(
-  options: ServerOptions,
+  options: StopOptions,
   mode: 'fast' | 'immediate',
   signal: AbortSignal,
 ): Promise<void> {
@@ -101,11 +103,11 @@ const STALL_LIMIT: Milliseconds = 500;
  * wait, this class terminates the walsenders that make no progress after the checkpoint.
  */
 class StaleSenders {
-  readonly #options: ServerOptions;
+  readonly #options: StopOptions;
   #nextCheckAt = monotonic() + STALL_LIMIT;
   #titles: ReadonlyMap<number, string> = new Map();
 
-  constructor(options: ServerOptions) {
+  constructor(options: StopOptions) {
     this.#options = options;
   }
 

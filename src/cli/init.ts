@@ -1,10 +1,13 @@
+import { readSecrets } from '../setup/cluster-secrets.js';
 import { connectionString } from '../setup/database-host.js';
-import { findExisting } from '../setup/existing.js';
+import { examine } from '../setup/existing.js';
 import { initSteps } from '../setup/init.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
+import { describeCaveats } from '../setup/takeover/caveats.js';
+import { describeChanges } from '../setup/takeover/changes.js';
 import type { Command } from './context.js';
 import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
@@ -15,24 +18,33 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
   const host = await thisHost(config);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
-  const first = await initSteps(
-    { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) },
-    config.existing,
-  );
-  const steps = [...first, ...last];
+  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) };
+  const mayReplaceCertificate = config['replace-certificate'];
+  const data = config.existing || (await unfinishedTakeover(system));
+  const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
+  const steps = [...(await initSteps(given, examined)), ...last];
   stdout.write(
     `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`,
   );
-  const existing = config.existing === '' ? undefined : await findExisting(system, config.existing);
-  const md5 = existing === undefined ? '' : await md5Warning(system, existing.place.port);
+  let warnings = '';
+  if (examined !== undefined) {
+    const { existing } = examined;
+    warnings = (await describeCaveats(system, existing, host)) + (await md5Warning(system, existing.place));
+    stdout.write(await describeChanges(system, examined, given.externalEtcd === undefined));
+  }
   if (config['dry-run']) {
     showPlan(steps, stdout);
-    stdout.write(md5);
+    stdout.write(warnings);
     return 0;
   }
   await runSteps(steps, stdout);
   const join = `pgcm join ${host.address} --token`;
   const [databaseToken, appToken] = [await newToken(system), await newToken(system, ['--app'])];
+  const connect =
+    (await readSecrets(system))?.takeover?.createsApp === false
+      ? `Connect:           host ${host.address}, port 6432, with your own roles and passwords`
+      : `Connect:           psql '${connectionString('localhost')}'
+Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}`;
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
   ${join} ${databaseToken}
@@ -43,11 +55,18 @@ On each host with an application, run:
 Keep the first token off application hosts: it gives full control of the cluster.
 Each token is valid for an hour, and for up to 5 hosts. For a new one, run: pgcm token, or: pgcm token --app
 
-Connect:           psql '${connectionString('localhost')}'
-Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}
+${connect}
 Show the cluster:  pgcm status
 Move the primary:  pgcm failover
 
-${await howToConnect(system, signal)}${md5}`);
+${await howToConnect(system, signal)}${warnings}`);
   return 0;
 };
+
+/** The data directory of an interrupted takeover, or ''. It continues even if the second run lacks --existing. */
+async function unfinishedTakeover(system: System): Promise<string> {
+  const secrets = await readSecrets(system);
+  if (secrets?.takeover === undefined) return '';
+  const isDone = await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-join.socket']);
+  return isDone ? '' : secrets.place.dataDirectory;
+}

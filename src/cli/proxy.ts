@@ -38,6 +38,7 @@ import {
 } from './parts.js';
 import { endpointsOf } from './proxy-endpoints.js';
 import { proxyHttp } from './proxy-http.js';
+import { copyRules } from './proxy-rules.js';
 import { version } from './version.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
@@ -176,19 +177,27 @@ function routeProbe(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Po
 
 function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): ProxyParts['clients'] {
   const { 'pgbouncer-users-file': file, 'probe-port': port, 'probe-user': user } = config;
+  const hasRules = config['pgbouncer-hba-file'] !== '';
+  if (file === '' && hasRules) throw new PgcmError('usage', 'pgbouncer-hba-file needs pgbouncer-users-file');
   if (file === '') return undefined;
   const [database, password] = [config['probe-database'], config['probe-password']];
+  const timeout = config['pgbouncer-timeout'];
+  const login = { port, user, database, password, tls, timeout, mayBePooled: true };
   return {
     file,
     admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
     ask: async (primary, signal) => {
-      const timeout = config['pgbouncer-timeout'];
-      const options = { socketDir: primary, port, user, database, password, tls, timeout, mayBePooled: true };
-      const rows = await withConnection(options, timeout, signal, (connection) =>
+      const rows = await withConnection({ ...login, socketDir: primary }, timeout, signal, (connection) =>
         connection.query('SELECT name, secret FROM pgcm.clients() ORDER BY name'),
       );
       return rows.map((row) => ({ name: textOf(row['name']), secret: textOf(row['secret']) }));
     },
+    copyRules: hasRules
+      ? (primary, signal) =>
+          withConnection({ ...login, socketDir: primary }, timeout, signal, (connection) =>
+            copyRules(config, connection, signal),
+          )
+      : undefined,
   };
 }
 

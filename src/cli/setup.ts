@@ -4,6 +4,7 @@ import { options, type Config } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import { oldBouncerWarning } from '../setup/bouncer-version.js';
+import { readSecrets } from '../setup/cluster-secrets.js';
 import { extraEndpointsIn, pooledEndpoint } from '../setup/endpoints.js';
 import type { Host } from '../setup/host.js';
 import { ownAddress } from '../setup/host.js';
@@ -62,7 +63,8 @@ export async function howToConnect(system: System, signal: AbortSignal): Promise
   const [port = pooledEndpoint.port] = ports.ok ? ports.value : [];
   const endpoints = [{ ...pooledEndpoint, port }, ...extraEndpointsIn(table)];
   const vip = typeof table['vip'] === 'string' ? table['vip'] : '';
-  const login = { host: 'localhost', user: 'app', database: 'app' };
+  const hasApp = (await readSecrets(system))?.takeover?.createsApp !== false;
+  const login = { host: 'localhost', user: hasApp ? 'app' : 'ROLE', database: hasApp ? 'app' : 'DATABASE' };
   return waysToConnect(endpoints, login, vip) + (await oldBouncerWarning(system));
 }
 

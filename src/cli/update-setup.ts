@@ -1,5 +1,6 @@
 import { hostname } from 'node:os';
 import { hasCode } from '../domain/errors.js';
+import { readSecrets } from '../setup/cluster-secrets.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
@@ -27,7 +28,8 @@ export const run: Command<'update-setup'> = async ({ config, signal, stdout }) =
   }
   stdout.write(`\n${hostname()} is up to date.\n\n${await howToConnect(system, signal)}`);
   if (plan.host === 'app') return 0;
-  const warning = await md5Warning(system, plan.options['postgres-port']).catch((error: unknown) => {
+  const server = (await readSecrets(system))?.place ?? plan.options['postgres-port'];
+  const warning = await md5Warning(system, server).catch((error: unknown) => {
     if (!hasCode(error, 'unavailable')) throw error;
     return '\nPostgreSQL does not answer on this host, so pgcm has not looked for roles with md5 passwords.\n';
   });

@@ -47,7 +47,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
-    options: ['existing', 'vip', 'member-name', 'member-address', 'dry-run'],
+    options: ['existing', 'replace-certificate', 'vip', 'member-name', 'member-address', 'dry-run'],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts'] },
   join: {

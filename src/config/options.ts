@@ -180,6 +180,14 @@ export const options = {
       'control of this database, and keeps its data, settings and clients. If not set, pgcm creates a new ' +
       'database.',
   }),
+  'replace-certificate': option({
+    kind: boolean(),
+    default: false,
+    commands: ['init'],
+    explain:
+      "With --existing: lets pgcm replace a certificate of the server that the cluster's CA has not signed. " +
+      'Clients that verify the certificate then need /etc/pgcm/tls/ca.crt.',
+  }),
   vip: option({
     kind: optionalIPv4(),
     default: '',
@@ -361,6 +369,15 @@ export const options = {
       'the application roles from PostgreSQL. Clients can then log in to PgBouncer with their PostgreSQL ' +
       'credentials. This needs probe-user, and the function pgcm.clients() in probe-database. pgcm init ' +
       'creates that user and that function. If this option is not set, you maintain the file yourself.',
+  }),
+  'pgbouncer-hba-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['proxy'],
+    explain:
+      "auth_hba_file of PgBouncer. If this option is set, pgcm fills the file with the rules of the primary's " +
+      'pg_hba.conf, so that PgBouncer admits no client from an address that PostgreSQL would refuse. This needs ' +
+      'pgbouncer-users-file, and the function pgcm.client_rules(). pgcm init --existing sets all this up.',
   }),
   'max-replica-lag': option({
     kind: size(),

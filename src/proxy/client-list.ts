@@ -25,6 +25,10 @@ export interface ClientListOptions {
   readonly primary: () => Address | undefined;
   /** Queries the primary for the login roles of the clients. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
+  /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
+  readonly copyRules?:
+    | ((primary: Address, signal: AbortSignal) => Promise<'written' | 'unchanged'>)
+    | undefined;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
   /** Whether the proxy makes clients wait on purpose. Without this function, no waiting client is disconnected. */
@@ -77,17 +81,22 @@ export class ClientList implements Service {
   }
 
   async #update(signal: AbortSignal): Promise<void> {
-    const { file, admin, bouncers, primary, ask } = this.#options;
+    const { file, admin, bouncers, primary, ask, copyRules } = this.#options;
     const address = primary();
     if (address === undefined) return;
     const roles = await ask(address, signal);
     const text = [admin, ...roles].map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
-    if ((await writeConfigFile(file, text, signal)) === 'written')
+    // An error in pg_hba.conf must not keep new passwords from PgBouncer.
+    const writes = await Promise.allSettled([
+      writeConfigFile(file, text, signal),
+      copyRules?.(address, signal),
+    ]);
+    if (writes.some((write) => write.status === 'fulfilled' && write.value === 'written'))
       for (const bouncer of bouncers) this.#outdated.add(bouncer);
     this.#noteChanges(roles);
     // A PgBouncer that is down must not keep the new passwords from the others.
     const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
-    for (const result of results) if (result.status === 'rejected') throw result.reason;
+    for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
   }
 
   #noteChanges(roles: readonly ClientRole[]): void {

@@ -42,7 +42,7 @@ export interface ProxyParts {
   /** Config files of other programs, such as HAProxy. */
   readonly outputs: readonly Output[];
   /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
-  readonly clients?: Pick<ClientListOptions, 'file' | 'admin' | 'ask'> | undefined;
+  readonly clients?: Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules'> | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly hold: HoldParts;

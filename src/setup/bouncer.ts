@@ -1,20 +1,25 @@
-import { readFile, rename } from 'node:fs/promises';
+import { lstat, readFile, rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import type { ProxyState } from '../domain/switchover.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { PgBouncer } from '../pgbouncer/console.js';
+import { bouncerRules } from '../pgbouncer/hba.js';
+import { editable } from '../util/editable-text.js';
+import { ifExists } from '../util/if-exists.js';
 import { packageFile } from '../util/package-root.js';
-import { newPassword } from './cluster-secrets.js';
+import { newPassword, readSecrets } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
 import { reading, withEtcd } from './etcd.js';
 import { signLocalCertificate } from './identity.js';
 import type { InitOptions } from './init.js';
 import { places, ports } from './places.js';
+import { readAs } from './postgres-files.js';
 import { until } from './steps.js';
+import { withClientRules } from './takeover/client-rules.js';
+import { keepCopy } from './takeover/copies.js';
 import { groupReadable, worldReadable, type System } from './system.js';
 
-const USERS = `${places.bouncer}/userlist.txt`;
 const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
 
 /** `pgcm proxy` writes into this folder, and PgBouncer reads it. */
@@ -55,11 +60,24 @@ export async function startBouncer(
 ): Promise<void> {
   await system.folder(places.bouncer, folder);
   if (host === 'app') await signLocalCertificate(system, signal);
-  await system.create(places.bouncerTemplate, await newTemplate(host, port), file);
+  await writeTemplate(system, await newTemplate(host, port));
   await installDropIn(system);
   if (await pooledAnswers(system, signal)) await system.enable('pgcm-proxy');
   else await takeOverPooled(system, signal);
   for (const endpoint of await configuredEndpoints(signal)) await startEndpoint(system, endpoint, signal);
+}
+
+/** PgBouncer must check the rules of a server that was taken over, even with a template from an earlier cluster. */
+async function writeTemplate(system: System, fresh: string): Promise<void> {
+  const path = places.bouncerTemplate;
+  if ((await readSecrets(system))?.takeover === undefined) return system.create(path, fresh, file);
+  await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
+  await system.create(path, withClientRules(fresh), file);
+  const template = editable(await readAs(system, 'pgcm-proxy', path));
+  const changed = withClientRules(template.text);
+  if (changed === template.text) return;
+  await keepCopy(system, path, 'pgcm-proxy');
+  await system.write(path, template.toBytes(changed), file);
 }
 
 /** Gives Debian's pgbouncer.service enough open files, from its next start on. */
@@ -70,19 +88,30 @@ export async function installDropIn(system: System): Promise<void> {
 }
 
 /**
- * Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet. Moves that
- * configuration aside, and lets the proxy write a new one.
+ * Debian's default PgBouncer configuration has no admin password, so pgcm cannot control this PgBouncer yet. Keeps a
+ * copy of that configuration, and lets the proxy write a new one.
  */
 async function takeOverPooled(system: System, signal: AbortSignal): Promise<void> {
   const { ini, unit } = pooledEndpoint;
-  if ((await system.read(ini)) !== undefined) await rename(ini, `${ini}.before-pgcm`);
-  await system.write(USERS, `"pgbouncer" "${await bouncerPassword(system)}"\n`, file);
+  const users = `"pgbouncer" "${await bouncerPassword(system)}"\n`;
+  // After an interruption, or in a host's second cluster, these files are pgcm's own.
+  for (const path of [ini, places.bouncerUsers]) {
+    if (await isSitesOwn(path)) await keepCopy(system, path, 'root');
+  }
+  await rm(ini, { force: true });
+  await system.write(places.bouncerUsers, users, file);
   await system.enable('pgcm-proxy');
   await untilWritten(system, pooledEndpoint, signal);
   await system.run('systemctl', ['enable', '--quiet', unit]);
   await system.run('systemctl', ['restart', unit]);
   const advice = 'Look at its log: journalctl --unit pgbouncer';
   await until('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
+}
+
+/** Whether this file in PgBouncer's folder exists, and `pgcm proxy` has not written it. */
+async function isSitesOwn(path: string): Promise<boolean> {
+  const [found, folder] = [await ifExists(lstat(path)), await lstat(places.bouncer)];
+  return found !== undefined && found.uid !== folder.uid;
 }
 
 /** Starts the PgBouncer of an extra endpoint, now and at every boot. The proxy must be running. */

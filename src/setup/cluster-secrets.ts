@@ -19,7 +19,22 @@ export const clusterSecrets = z.looseObject({
     /** The path of postgresql.conf, or an empty string if the file is in the data directory. */
     configFile: z.string(),
     port: z.number().int(),
+    /** The folder of the socket, unless it is /var/run/postgresql. */
+    socketDir: z.string().startsWith('/').optional(),
+    /** Folders that PostgreSQL needs, but does not create. Debian's service creates them before each start. */
+    folders: z.array(z.string().startsWith('/')).readonly().optional(),
   }),
+  /** Only if `pgcm init` has taken over an existing server. Earlier releases did not note this. */
+  takeover: z
+    .looseObject({
+      /** The role of the standbys. It is not `replicator` if the server already had a role with that name. */
+      standbyUser: z.string().regex(/^\w+$/),
+      /** Whether pgcm creates the role and the database `app`. */
+      createsApp: z.boolean(),
+      /** The values that postgresql.auto.conf had for the settings that pgcm overrides. */
+      settings: z.record(z.string(), z.string()),
+    })
+    .optional(),
   passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
@@ -55,6 +70,10 @@ export async function writeSecrets(
 export const newPassword = (): string => randomBytes(24).toString('hex');
 
 export type Place = ClusterSecrets['place'];
+
+export type Takeover = NonNullable<ClusterSecrets['takeover']>;
+
+export const standbyUserOf = ({ takeover }: ClusterSecrets): string => takeover?.standbyUser ?? 'replicator';
 
 export function newSecrets(postgres: string, place: Place): ClusterSecrets {
   return { postgres, place, passwords: { standby: newPassword(), proxy: newPassword(), app: newPassword() } };

@@ -1,16 +1,20 @@
 import { bouncerPassword } from './bouncer.js';
-import { writeSecrets, type ClusterSecrets } from './cluster-secrets.js';
+import { standbyUserOf, writeSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { databaseHostConfig, postgresSettings, type Settings } from './configuration.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
 import { groupReadable, worldReadable, onlyPostgres, type System } from './system.js';
 
-/** Writes the files that PostgreSQL and pgcm need on a database host. */
+/**
+ * Writes the files that PostgreSQL and pgcm need on a database host.
+ * @param settings the settings of PostgreSQL for this host
+ */
 export async function configureDatabaseHost(
   system: System,
   host: Host,
   secrets: ClusterSecrets,
   etcd: Settings,
+  settings: string = postgresSettings,
 ): Promise<void> {
   const { standby, proxy } = secrets.passwords;
   // `pgcm create` and PostgreSQL run as the user postgres. Add this user to the group pgcm, so that it can read the
@@ -19,12 +23,21 @@ export async function configureDatabaseHost(
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
   // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.
   await writeSecrets(system, secrets);
-  await system.write(places.standbyPassfile, `*:*:*:replicator:${standby}\n`, onlyPostgres);
+  await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
   await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
-  await system.write(places.postgresSettings, postgresSettings, worldReadable);
-  await system.create(places.config, databaseHostConfig(host, secrets.place, etcd), worldReadable);
+  await system.write(places.postgresSettings, settings, worldReadable);
+  const config = databaseHostConfig(host, secrets.place, { ...etcd, ...takeoverOptions(secrets) });
+  await system.create(places.config, config, worldReadable);
   await writeAppPassfile(system, secrets.passwords);
   await bouncerPassword(system);
+}
+
+/** The options that a cluster needs if it began with an existing server. */
+function takeoverOptions({ place: { socketDir }, takeover }: ClusterSecrets): Settings {
+  return {
+    ...(socketDir === undefined ? {} : { 'postgres-socket-dir': socketDir }),
+    ...(takeover && { 'standby-user': takeover.standbyUser, 'pgbouncer-hba-file': places.bouncerRules }),
+  };
 }
 
 /** Writes the password file for the role `app`. libpq ignores the file if other users can read it. */

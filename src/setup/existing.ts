@@ -1,87 +1,72 @@
-import { readFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { realpath } from 'node:fs/promises';
 import { PgcmError } from '../domain/errors.js';
-import type { Place } from './cluster-secrets.js';
-import { places } from './places.js';
+import { readSecrets } from './cluster-secrets.js';
+import { debianClusterOf } from './debian/cluster.js';
+import { editAsPostgres } from './postgres-files.js';
 import { sql } from './postgres.js';
+import { until } from './steps.js';
 import type { System } from './system.js';
-
-/** An existing PostgreSQL instance that `pgcm init` takes over. */
-export interface Existing {
-  /** The major version of PostgreSQL. */
-  readonly postgres: string;
-  readonly place: Place;
-}
-
-const INCLUDE = `\n# Settings that only apply to one host, such as its certificate.\ninclude_if_exists '${places.postgresSettings}'\n`;
-
-/** These rules come first in pg_hba.conf, so that no other rule refuses the members of the cluster. */
-const OWN_RULES = `# Added by pgcm: the members of the cluster, and pgcm proxy.
-host  all,replication  replicator  samenet  scram-sha-256
-host  postgres         pgcm_proxy  samenet  scram-sha-256
-`;
-
-/** This rule comes last in pg_hba.conf. It lets PgBouncer connect on behalf of the clients. */
-const CLIENT_RULE = `# Added by pgcm: clients of PgBouncer on all hosts.\nhost  all  all  samenet  scram-sha-256\n`;
-
-/** Finds out how the server in `dataDirectory` is configured. @throws PgcmError `refused` if it is not running */
-export async function findExisting(system: System, dataDirectory: string): Promise<Existing> {
-  const lines = (await system.read(join(dataDirectory, 'postmaster.pid')))?.split('\n');
-  const port = Number(lines?.[3]);
-  if (lines === undefined || !Number.isInteger(port)) {
-    throw new PgcmError(
-      'refused',
-      `PostgreSQL is not running in ${dataDirectory}. Start it, for example: systemctl start postgresql`,
-    );
-  }
-  const config = await sql(system, port, 'SHOW config_file');
-  const configFile = dirname(config) === dataDirectory ? '' : config;
-  const postgres = (await readFile(join(dataDirectory, 'PG_VERSION'), 'utf8')).trim();
-  return { postgres, place: { dataDirectory, configFile, port } };
-}
+import { certificateOf } from './takeover/certificate.js';
+import { keepCopy } from './takeover/copies.js';
+import { findExisting, type Existing } from './takeover/inspect.js';
+import { obstaclesTo, type Examined } from './takeover/obstacles.js';
+import { ownRules, withInclude, withOwnRules } from './takeover/own-lines.js';
 
 /**
- * Checks that PostgreSQL listens on all addresses and has no custom certificate. pgcm does not change these two
- * settings itself. Changing listen_addresses needs a restart, and replacing a custom certificate could break clients.
- * @throws PgcmError `refused`, with a message that says what to do
+ * Examines the server that `pgcm init` is to take over. Changes nothing.
+ * @throws PgcmError `refused`, with every obstacle and what to do about it
  */
-export async function checkExisting(system: System, { place: { port } }: Existing): Promise<void> {
-  const show = (name: string): Promise<string> => sql(system, port, `SHOW ${name}`);
-  if (!(await show('listen_addresses')).split(/, */).some((one) => one === '*' || one === '0.0.0.0')) {
-    throw new PgcmError(
-      'refused',
-      'PostgreSQL on this host does not listen on all addresses, so standbys might be unable to connect. ' +
-        'To change this and restart PostgreSQL, run: ' +
-        `runuser -u postgres -- psql -p ${port} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
-    );
+export async function examine(
+  system: System,
+  data: string,
+  { host, mayReplaceCertificate }: Pick<Examined, 'host' | 'mayReplaceCertificate'>,
+): Promise<Examined> {
+  const found = await findExisting(system, data);
+  const known = await readSecrets(system);
+  if (
+    known !== undefined &&
+    (await realpath(known.place.dataDirectory).catch(() => '')) !== (await realpath(data))
+  ) {
+    const why = `pgcm init has already set this host up for ${known.place.dataDirectory}`;
+    throw new PgcmError('refused', `${why}, so it cannot take over ${found.place.dataDirectory}`);
   }
-  const certificate = await show('ssl_cert_file');
-  const isOwn = !/snakeoil|^server\.crt$/.test(certificate) && certificate !== places.postgresCert;
-  if ((await show('ssl')) === 'on' && isOwn) {
-    throw new PgcmError(
-      'refused',
-      `this PostgreSQL has a certificate of its own (${certificate}). pgcm would replace it. Clients that verify ` +
-        'this certificate could then no longer connect. Set the cluster up by hand: docs/manual-setup.md',
-    );
+  // In a second run, the roles and settings that the server has may be pgcm's own.
+  const earlier = known && (known.takeover ?? { standbyUser: 'replicator', createsApp: false, settings: {} });
+  const existing = { ...found, takeover: earlier ?? found.takeover };
+  const examined = {
+    existing,
+    host,
+    mayReplaceCertificate,
+    certificate: await certificateOf(system, existing, host),
+  };
+  const obstacles = await obstaclesTo(system, examined);
+  if (obstacles.length === 0) return examined;
+  const numbered = obstacles.map((one, at) => (obstacles.length > 1 ? `(${at + 1}) ${one}` : one));
+  throw new PgcmError('refused', `pgcm has changed nothing, because ${numbered.join(' ')}`);
+}
+
+/** Copies the files that `pgcm create` and `pgcm supervise` change later. */
+export async function keepCopies(system: System, { files, place }: Existing): Promise<void> {
+  const start = debianClusterOf(place)?.startFile;
+  for (const path of [files.auto, ...(start === undefined ? [] : [start])]) {
+    if ((await system.read(path)) !== undefined) await keepCopy(system, path, 'postgres');
   }
 }
 
-/** Configures this PostgreSQL to accept connections from the other hosts, and to use the certificate of this host. */
-export async function openExisting(system: System, { place: { port } }: Existing): Promise<void> {
-  const show = (name: string): Promise<string> => sql(system, port, `SHOW ${name}`);
-  await append(system, await show('config_file'), '', INCLUDE);
-  await append(system, await show('hba_file'), OWN_RULES, CLIENT_RULE);
-  await sql(system, port, 'SELECT pg_reload_conf()');
-}
-
-/**
- * Prepends `first` and appends `last` to a configuration file, unless the file already contains `last`. The file keeps
- * its owner and mode.
- */
-async function append(system: System, path: string, first: string, last: string): Promise<void> {
-  // The user postgres owns the file's directory, and could have replaced the file with a symbolic link. Root would
-  // follow the link, and could read or overwrite any file. So access the file as postgres.
-  const text = `${await system.run('cat', [path], { as: 'postgres' })}\n`;
-  if (text.includes(last.trim())) return;
-  await system.run('dd', [`of=${path}`, 'status=none'], { as: 'postgres', input: `${first}${text}${last}` });
+/** Configures this PostgreSQL to accept pgcm's own roles from the other hosts, and to use TLS. */
+export async function openExisting(system: System, existing: Existing, signal: AbortSignal): Promise<void> {
+  const { files, place, takeover } = existing;
+  const edit = (path: string, change: (text: string, newline: string) => string): Promise<void> =>
+    editAsPostgres(system, path, change, () => keepCopy(system, path, 'postgres'));
+  await edit(files.config, withInclude);
+  await edit(files.hba, (text, newline) => withOwnRules(text, newline, ownRules(takeover)));
+  await sql(system, place, 'SELECT pg_reload_conf()');
+  const hasTls = async (): Promise<boolean> => (await sql(system, place, 'SHOW ssl')) === 'on';
+  await until(
+    'turning on TLS in PostgreSQL',
+    10_000,
+    hasTls,
+    "Look for the reason in PostgreSQL's log",
+    signal,
+  );
 }

@@ -7,7 +7,7 @@ import { newSecrets, readSecrets, type ClusterSecrets } from './cluster-secrets.
 import { clientUrl, etcdAccess } from './configuration.js';
 import { acceptHosts, configureDatabaseHost } from './database-host.js';
 import { answers, createUsers, reading, startFirstMember, stopDebiansEtcd, withEtcd } from './etcd.js';
-import { checkExisting, findExisting, openExisting, type Existing } from './existing.js';
+import { keepCopies, openExisting } from './existing.js';
 import { installedEtcd, installedPostgres, type Host } from './host.js';
 import { readAuthority, signOwnCertificate } from './identity.js';
 import type { ExternalEtcd } from './external-etcd.js';
@@ -15,6 +15,9 @@ import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';
 import type { Step } from './steps.js';
 import type { System } from './system.js';
+import { KEPT_SETTINGS } from './takeover/certificate.js';
+import type { Existing } from './takeover/inspect.js';
+import type { Examined } from './takeover/obstacles.js';
 
 export interface InitOptions {
   readonly host: Host;
@@ -27,12 +30,14 @@ export interface InitOptions {
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
- * `data` is the path of an existing data directory that pgcm takes over. If `data` is '', pgcm creates a new directory.
+ * @param examined the server that pgcm takes over. Without it, pgcm creates a new data directory.
  */
-export async function initSteps(given: InitOptions, data: string): Promise<readonly Step[]> {
+export async function initSteps(
+  given: InitOptions,
+  examined: Examined | undefined,
+): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;
-  const existing = data === '' ? undefined : await findExisting(system, data);
-  if (existing !== undefined) await checkExisting(system, existing);
+  const existing = examined?.existing;
   const secrets = await findSecrets(given, existing);
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
@@ -47,8 +52,15 @@ export async function initSteps(given: InitOptions, data: string): Promise<reado
     {
       what: `write the configuration to ${places.config}`,
       run: async () => {
-        await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? etcdAccess(endpoints));
-        if (existing !== undefined) await openExisting(system, existing);
+        const isFirstRun = (await readSecrets(system)) === undefined;
+        if (existing !== undefined && isFirstRun) await keepCopies(system, existing);
+        const etcd = externalEtcd?.settings ?? etcdAccess(endpoints);
+        // A second run may lack --existing. It must not replace a certificate that the first one has kept.
+        const isKept =
+          examined === undefined
+            ? (await system.read(places.postgresSettings)) === KEPT_SETTINGS
+            : examined.certificate === 'accepted';
+        await configureDatabaseHost(system, host, secrets, etcd, isKept ? KEPT_SETTINGS : undefined);
       },
     },
     {
@@ -68,15 +80,16 @@ export async function initSteps(given: InitOptions, data: string): Promise<reado
       what: `${existing === undefined ? 'create a' : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
       run: () =>
         withEtcd(endpoints, given, async (etcd) => {
+          if (existing !== undefined) await openExisting(system, existing, signal);
           const store = new EtcdEntitlementStore(etcd, reading, log);
           if ((await store.read(signal)).kind === 'missing') await createDatabase(system, secrets);
         }),
     },
     {
-      what: 'start PostgreSQL',
+      what: existing === undefined ? 'start PostgreSQL' : 'let pgcm run PostgreSQL',
       run: async () => {
         await startSupervise(system);
-        await waitForPrimary(system, port, signal);
+        await waitForPrimary(system, secrets.place, signal);
         await createRoles(system, secrets);
       },
     },
@@ -93,7 +106,7 @@ export async function initSteps(given: InitOptions, data: string): Promise<reado
 
 /** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
 async function findSecrets(
-  { system, externalEtcd }: InitOptions,
+  { host, system, externalEtcd }: InitOptions,
   existing: Existing | undefined,
 ): Promise<ClusterSecrets> {
   const known = await readSecrets(system);
@@ -107,8 +120,16 @@ async function findSecrets(
       : []),
   ];
   if (postgres !== undefined && missing.length === 0) {
-    const own = { dataDirectory: `/var/lib/postgresql/${postgres}/pgcm`, configFile: '', port: 5432 };
-    return newSecrets(postgres, existing?.place ?? own);
+    if (existing !== undefined)
+      return { ...newSecrets(postgres, existing.place), takeover: existing.takeover };
+    const dataDirectory = `/var/lib/postgresql/${postgres}/pgcm`;
+    if ((await system.read(`${dataDirectory}/PG_VERSION`)) === undefined) {
+      return newSecrets(postgres, { dataDirectory, configFile: '', port: 5432 });
+    }
+    throw new PgcmError(
+      'refused',
+      `${dataDirectory} on ${host.name} already has a database. Move it away, or start it and take it over: pgcm init --existing ${dataDirectory}`,
+    );
   }
   throw new PgcmError('refused', `programs are missing on this host. Run: apt install ${missing.join(' ')}`);
 }

@@ -2,6 +2,7 @@ import { haveLeft, READERS_QUERY } from '../domain/readers.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { abortError, sleep } from '../util/deadline.js';
+import { runningIn } from './postmaster.js';
 import { sql } from './postgres.js';
 import type { System } from './system.js';
 
@@ -13,11 +14,11 @@ const INTERVAL: Milliseconds = 200;
  * them elsewhere. A PostgreSQL that does not answer has no readers to wait for.
  */
 export async function untilReadersLeft(system: System, data: string, signal: AbortSignal): Promise<void> {
-  const port = Number((await system.read(`${data}/postmaster.pid`))?.split('\n')[3]);
-  if (!Number.isInteger(port)) return;
+  const server = await runningIn(system, data);
+  if (server === undefined) return;
   const began = monotonic();
   while (monotonic() - began < LIMIT) {
-    const [sessions = '0', oldest = ''] = (await sql(system, port, READERS_QUERY).catch(() => '0')).split(
+    const [sessions = '0', oldest = ''] = (await sql(system, server, READERS_QUERY).catch(() => '0')).split(
       '|',
     );
     const readers = { sessions: Number(sessions), oldest: oldest === '' ? undefined : Number(oldest) };

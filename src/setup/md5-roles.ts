@@ -1,5 +1,5 @@
 import { hostname } from 'node:os';
-import { sql } from './postgres.js';
+import { psqlCommand, sql, type Local } from './postgres.js';
 import type { System } from './system.js';
 
 /**
@@ -13,14 +13,14 @@ const md5Roles = (exceptListed: boolean): string => `
     ${exceptListed ? 'AND rolname::text NOT IN (SELECT name FROM pgcm.clients())' : ''}`;
 
 /** Returns a warning about the roles with md5 passwords in the local PostgreSQL, or '' if there is nothing to say. */
-export async function md5Warning(system: System, port: number): Promise<string> {
+export async function md5Warning(system: System, server: Local): Promise<string> {
   // The function of an ordinary role must never run with the rights of a superuser.
   const isTrusted = `SELECT rolsuper FROM pg_proc p JOIN pg_roles r ON r.oid = proowner
     WHERE p.oid = to_regprocedure('pgcm.clients()')`;
-  const hasList = (await sql(system, port, isTrusted)) === 't';
-  const roles = JSON.parse(await sql(system, port, md5Roles(hasList))) as readonly string[];
-  const makesMore = (await sql(system, port, 'SHOW password_encryption')) === 'md5';
-  const psql = `runuser -u postgres -- psql -p ${port}`;
+  const hasList = (await sql(system, server, isTrusted)) === 't';
+  const roles = JSON.parse(await sql(system, server, md5Roles(hasList))) as readonly string[];
+  const makesMore = (await sql(system, server, 'SHOW password_encryption')) === 'md5';
+  const psql = psqlCommand(server);
   const aboutRoles = `
 Warning: these roles have md5 passwords, and cannot log in through PgBouncer: ${roles.join(', ')}
 Set the password of each one again. It can be the same password, and md5 lines in pg_hba.conf still work. On the primary, run:

@@ -35,10 +35,14 @@ export const places = {
   reloadPending: '/run/pgcm-reload-pending',
   /** The random ID that `pgcm supervise` gives this host. */
   hostId: '/var/lib/pgcm/host',
+  state: '/var/lib/pgcm',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
   bouncer: '/etc/pgbouncer',
   bouncerTemplate: '/etc/pgbouncer/pgbouncer.ini.template',
+  bouncerUsers: '/etc/pgbouncer/userlist.txt',
+  /** The rules of pg_hba.conf, for the PgBouncers of a database host. Only a cluster that was taken over has them. */
+  bouncerRules: '/etc/pgbouncer/client-rules.conf',
   /** The number makes systemd read this drop-in before those of the administrator, so that theirs win. */
   bouncerDropIn: '/etc/systemd/system/pgbouncer.service.d/10-pgcm.conf',
 } as const;

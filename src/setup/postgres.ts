@@ -3,10 +3,11 @@ import type { CoordinationStore } from '../domain/coordination.js';
 import { PgcmError } from '../domain/errors.js';
 import { SESSION_OPTIONS } from '../domain/session-settings.js';
 import { packageFile, programFile } from '../util/package-root.js';
-import type { ClusterSecrets } from './cluster-secrets.js';
+import type { ClusterSecrets, Place } from './cluster-secrets.js';
 import { places } from './places.js';
 import { until } from './steps.js';
-import { worldReadable, onlyPostgres, type System } from './system.js';
+import { CREATE_RULES_FUNCTION } from './takeover/client-rules.js';
+import { worldReadable, onlyPostgres, shellWord, type System } from './system.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -31,9 +32,9 @@ export async function startSupervise(system: System): Promise<void> {
 }
 
 /** Waits until PostgreSQL on this host is the primary. */
-export async function waitForPrimary(system: System, port: number, signal: AbortSignal): Promise<void> {
+export async function waitForPrimary(system: System, server: Local, signal: AbortSignal): Promise<void> {
   const isPrimary = async (): Promise<boolean> =>
-    (await sql(system, port, 'SELECT pg_is_in_recovery()')) === 'f';
+    (await sql(system, server, 'SELECT pg_is_in_recovery()')) === 'f';
   await until('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
 }
 
@@ -70,7 +71,7 @@ const PROTECT_PASSWORDS = `
  */
 export async function createRoles(
   system: System,
-  { passwords, place: { port } }: ClusterSecrets,
+  { passwords, place, takeover }: ClusterSecrets,
 ): Promise<void> {
   const create = (role: string, password: string): string => `
     DO $$ BEGIN
@@ -80,7 +81,7 @@ export async function createRoles(
     END $$;`;
   await sql(
     system,
-    port,
+    place,
     `${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
     ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
@@ -97,16 +98,33 @@ export async function createRoles(
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
     GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`,
   );
-  if ((await sql(system, port, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
+  if (takeover !== undefined) await sql(system, place, CREATE_RULES_FUNCTION);
+  // A role `app` of the site must not get a database that it did not have.
+  if (takeover?.createsApp === false) return;
+  if ((await sql(system, place, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
   // If the role `app` already exists, keep its password: applications may be using it.
-  await sql(system, port, `${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
-  await sql(system, port, 'CREATE DATABASE app OWNER app');
+  await sql(system, place, `${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
+  await sql(system, place, 'CREATE DATABASE app OWNER app');
+}
+
+/** A PostgreSQL on this host. A port alone means that its socket is in the usual folder. */
+export type Local = number | Pick<Place, 'port' | 'socketDir'>;
+
+function addressOf(server: Local): readonly string[] {
+  const { port, socketDir } = typeof server === 'number' ? { port: server, socketDir: undefined } : server;
+  return [...(socketDir === undefined ? [] : ['-h', socketDir]), '-p', String(port)];
+}
+
+/** The command with which root opens psql as the superuser. For messages. */
+export function psqlCommand(server: Local): string {
+  return `runuser -u postgres -- psql ${addressOf(server).map(shellWord).join(' ')}`;
 }
 
 /** Runs statements as the superuser, on this host. */
-export async function sql(system: System, port: number, statements: string): Promise<string> {
+export async function sql(system: System, server: Local, statements: string): Promise<string> {
   const options = `${SESSION_OPTIONS} -c default_transaction_read_only=off`;
-  const args = ['-XAtq', '-v', 'ON_ERROR_STOP=1', '-p', String(port), '-d', 'postgres'];
+  const address = addressOf(server);
+  const args = ['-XAtqw', '-v', 'ON_ERROR_STOP=1', ...address, '-U', 'postgres', '-d', 'postgres'];
   try {
     return await system.run('env', [`PGOPTIONS=${options}`, 'psql', ...args], {
       as: 'postgres',
@@ -114,7 +132,7 @@ export async function sql(system: System, port: number, statements: string): Pro
       what: 'psql',
     });
   } catch (cause) {
-    const problem = `pgcm could not run a statement in PostgreSQL on this host, port ${port}`;
+    const problem = `pgcm could not run a statement in PostgreSQL on this host, port ${address.at(-1)}`;
     throw new PgcmError('unavailable', problem, { cause });
   }
 }

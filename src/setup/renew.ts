@@ -111,7 +111,7 @@ export async function renewCertificate(given: Renewal): Promise<void> {
 
 async function reloadPostgres(system: System): Promise<void> {
   const { place } = await requireSecrets(system);
-  await sql(system, place.port, 'SELECT pg_reload_conf()');
+  await sql(system, place, 'SELECT pg_reload_conf()');
 }
 
 async function reloadBouncers({ system, signal }: Renewal): Promise<void> {

@@ -23,7 +23,7 @@ export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };
 export interface RunOptions {
   /** The system user that runs the program. The default is root. */
   readonly as?: string;
-  readonly input?: string;
+  readonly input?: string | Buffer;
   readonly timeout?: Milliseconds;
   /** The name of the command in error messages. The default is the program with its arguments. */
   readonly what?: string;
@@ -119,6 +119,11 @@ export class System {
     const advice = `To see why, run on ${hostname()}: journalctl ${flags} --lines 20`;
     throw new PgcmError('unavailable', `systemd could not start ${units.join(' and ')}. ${advice}`);
   }
+}
+
+/** Quotes a word of a command that a message tells the administrator to run. */
+export function shellWord(word: string): string {
+  return /^[\w./@:=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 async function isLink(path: string): Promise<boolean> {

@@ -293,7 +293,10 @@ it('pgcm init takes over a running PostgreSQL, and uses an existing etcd and cer
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${create}"`);
     const md5 = `set password_encryption = md5; create role renewed login password 'old'; create role legacy login password 'old'`;
     await hosts.check('pg01', `${asPostgres} psql -Xqc "${md5}"`);
-    await hosts.check('pg01', `sed -i '$a host all legacy samenet md5' /etc/postgresql/*/main/pg_hba.conf`);
+    await hosts.check(
+      'pg01',
+      `sed -i '$a host all legacy samenet md5\\nhost all app,renewed samenet scram-sha-256' /etc/postgresql/*/main/pg_hba.conf`,
+    );
     const data = (await hosts.check('pg01', `${asPostgres} psql -XAtqc 'show data_directory'`)).trim();
     await hosts.check('pg01', 'apt-get install --yes ./pgcm.deb', long);
     await hosts.up('pg02', readmeHosts.pg02, 'pg01');
@@ -349,8 +352,6 @@ async function checkMd5Advice(hosts: Hosts, said: string): Promise<void> {
 }
 
 const allowMd5 = `cd /
-sed -i 's/^auth_type = .*/auth_type = md5/' /etc/pgbouncer/pgbouncer.ini.template
-systemctl restart pgcm-proxy
 runuser -u postgres -- psql -Xc '\\sf pgcm.clients' |
   sed "s/rolpassword LIKE '[^']*'/(& OR rolname = 'legacy')/" | runuser -u postgres -- psql -Xq -v ON_ERROR_STOP=1
 `;

@@ -59,6 +59,29 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.deepEqual(reloaded, ['up', 'down']);
   });
 
+  it('follows new passwords while the rules cannot be copied, and is reloaded when only the rules change', async () => {
+    const stop = new AbortController();
+    let [isBroken, reloads] = [true, 0];
+    const list = new ClientList({
+      ...{ file: join(folder, 'rules.txt'), bouncers: [new FakeBouncer()], log: new FakeLog(), interval: 5 },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.resolve([]),
+      copyRules: () =>
+        isBroken ? Promise.reject(new PgcmError('invalid-answer', 'no')) : Promise.resolve('written'),
+      afterReload: () => Promise.resolve(void (reloads += 1)),
+    });
+    const running = list.run(stop.signal);
+    try {
+      await eventually(() => reloads === 1);
+      isBroken = false;
+      await eventually(() => reloads > 1);
+    } finally {
+      stop.abort();
+      await running;
+    }
+  });
+
   it('is not reloaded when the proxy restarts and finds the same roles', async () => {
     const file = join(folder, 'unchanged.txt');
     writeFileSync(file, '"pgbouncer" "x"\n');

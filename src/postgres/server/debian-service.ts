@@ -16,10 +16,10 @@ export async function disableDebianService({
   if (configFile === '') return undefined;
   const file = join(dirname(configFile), 'start.conf');
   try {
-    const text = await ifExists(readFile(file, 'utf8'));
-    const changed = text?.replace(/^\s*(auto|manual)\b/m, 'disabled');
+    const text = await ifExists(readFile(file, 'latin1'));
+    const changed = text?.replace(/^([ \t]*)(auto|manual)\b/m, '$1disabled');
     if (changed === undefined || changed === text) return undefined;
-    await writeFile(file, changed);
+    await writeFile(file, changed, 'latin1');
     return file;
   } catch (cause) {
     const problem =

@@ -1,0 +1,188 @@
+import { dirname, resolve } from 'node:path';
+import { oneLine } from '../../domain/one-line.js';
+import {
+  acceptsPassword,
+  contains,
+  networksOf,
+  ownInterfaces,
+  parseSiteRules,
+  type SiteRule,
+} from '../../pgbouncer/hba.js';
+import type { Host } from '../host.js';
+import { places } from '../places.js';
+import { psqlCommand, sql } from '../postgres.js';
+import { shellWord, type System } from '../system.js';
+import { SITE_RULES } from './client-rules.js';
+import { itemsOf, type Existing } from './inspect.js';
+
+/** Says what will not work after the takeover, and what to do about it. Returns '' if there is nothing to say. */
+export async function describeCaveats(system: System, existing: Existing, host: Host): Promise<string> {
+  const rules = parseSiteRules(await sql(system, existing.place, SITE_RULES));
+  const caveats = [
+    ...(await refusedRoles(system, existing, rules, host)),
+    ...uncheckedRules(rules),
+    ...restarts(existing),
+    ...(await foreignService(system, existing)),
+    ...neededElsewhere(existing),
+    ...lostInFailover(existing),
+  ];
+  if (caveats.length === 0) return '';
+  return `\nWhat does not work yet:\n${caveats.map((one) => `  - ${one.replaceAll('\n', '\n      ')}\n`).join('')}`;
+}
+
+const CLIENTS = `SELECT coalesce(json_agg(rolname ORDER BY rolname), '[]') FROM pg_authid
+  WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm' AND rolpassword IS NOT NULL`;
+
+const MOST_NAMES = 20;
+
+function named(names: readonly string[]): string {
+  const more = names.length - MOST_NAMES;
+  return oneLine(names.slice(0, MOST_NAMES).join(', ')) + (more > 0 ? ` and ${more} more` : '');
+}
+
+async function refusedRoles(
+  system: System,
+  { place, files }: Existing,
+  rules: readonly SiteRule[],
+  { address }: Host,
+): Promise<readonly string[]> {
+  const clients = JSON.parse(await sql(system, place, CLIENTS)) as readonly string[];
+  const interfaces = ownInterfaces();
+  const fromHere = rules.filter(
+    (rule) =>
+      rule.type !== 'hostnossl' &&
+      rule.type !== 'hostgssenc' &&
+      rule.databases?.length !== 0 &&
+      networksOf(rule, interfaces)?.some((network) => contains(network, address)) === true,
+  );
+  const isAdmitted = (role: string): boolean => {
+    const deciding = fromHere.find(
+      (rule) => rule.roles.includes(role) && (acceptsPassword(rule) || rule.databases === null),
+    );
+    return deciding !== undefined && acceptsPassword(deciding);
+  };
+  const refused = clients.filter((role) => !isAdmitted(role));
+  if (clients.length === 0) return [];
+  const lead =
+    refused.length === 0
+      ? 'PostgreSQL sees the address of PgBouncer, so pg_hba.conf must also admit your roles from each host that joins.'
+      : `These roles cannot connect through PgBouncer, because pg_hba.conf does not admit them from ${address}: ${named(refused)}.`;
+  return [
+    `${lead}\npgcm adds no rule for your roles. To admit one, add a line for each host with a PgBouncer to ${files.hba}, on each database host:` +
+      `\nhostssl  DATABASE  ROLE  ${address}/32  scram-sha-256\nThen run: ${psqlCommand(place)} -c 'SELECT pg_reload_conf()'`,
+  ];
+}
+
+function uncheckedRules(rules: readonly SiteRule[]): readonly string[] {
+  const own = rules.filter(({ roles, databases }) => roles.length > 0 && databases?.length !== 0);
+  const methods = own
+    .filter((rule) => !acceptsPassword(rule) && rule.method !== 'reject')
+    .map(({ method }) => method ?? '');
+  const hosts = own.filter((rule) => networksOf(rule, []) === undefined).map(({ address }) => address ?? '');
+  return [
+    ...some(
+      methods,
+      (all) =>
+        `PgBouncer checks only passwords. It refuses the clients for which pg_hba.conf demands ${all}. Let them connect directly: pgcm show-uri`,
+    ),
+    ...some(
+      hosts,
+      (all) =>
+        `PgBouncer cannot check the host names in pg_hba.conf (${all}), and refuses clients in case of doubt. Replace the names with addresses`,
+    ),
+  ];
+}
+
+function some(names: readonly string[], say: (all: string) => string): readonly string[] {
+  return names.length === 0 ? [] : [say(named([...new Set(names)]))];
+}
+
+/** Debian's service passes these only with the values that PostgreSQL would use anyway. */
+const HARMLESS_OPTIONS =
+  /^(config_file|hba_file|ident_file|data_directory|external_pid_file|max_stack_depth)$/;
+
+function restarts({ settings, commandLine, files, place, postgres }: Existing): readonly string[] {
+  const restart = `runuser -u postgres -- /usr/lib/postgresql/${postgres}/bin/pg_ctl stop -D ${shellWord(place.dataDirectory)}`;
+  const alter = (name: string, value: string): string =>
+    `${psqlCommand(place)} -c 'ALTER SYSTEM SET ${name} = ${value}'`;
+  // Each standby needs a slot and a sender, and one more of each while it copies the data.
+  const tooLow = [
+    ...(settings['wal_level'] === 'minimal' ? [alter('wal_level', 'replica')] : []),
+    ...['max_wal_senders', 'max_replication_slots'].flatMap((name) =>
+      Number(settings[name]) < 4 ? [alter(name, '16')] : [],
+    ),
+  ];
+  const cannotRewind = settings['wal_log_hints'] !== 'on' && settings['data_checksums'] !== 'on';
+  const again = `To restart PostgreSQL before other hosts join, stop it. pgcm starts it again, and clients must reconnect:\n${restart}`;
+  return [
+    ...(tooLow.length === 0
+      ? []
+      : [`Two standbys cannot copy this server yet. Run:\n${tooLow.join('\n')}\n${again}`]),
+    ...(cannotRewind
+      ? [
+          'wal_log_hints is off, and the data has no checksums. If this server fails before its next restart, its repair copies the whole database.\n' +
+            'pgcm turns wal_log_hints on at that restart. Once a second host has joined, this restarts it without errors for the clients of PgBouncer: pgcm failover',
+        ]
+      : []),
+    ...some(
+      commandLine.filter((name) => !HARMLESS_OPTIONS.test(name)),
+      (all) =>
+        `pgcm starts PostgreSQL without the options of its present command line and environment. Put these settings into ${files.config}: ${all}`,
+    ),
+  ];
+}
+
+/** A unit of the site would stop the server without pgcm, and start it at the next boot. */
+async function foreignService(system: System, { pid }: Existing): Promise<readonly string[]> {
+  const unit = /\/system\.slice\/(?:.*\/)?([^/\n]*(?:postgres|pgsql)[^/\n]*\.service)$/m.exec(
+    (await system.read(`/proc/${pid}/cgroup`)) ?? '',
+  )?.[1];
+  if (unit === undefined || unit.startsWith('postgresql@')) return [];
+  return [
+    `${unit} has started this server, but only pgcm may start it from now on. Do not stop that unit, and run: systemctl disable ${shellWord(unit)}`,
+  ];
+}
+
+/** `pgcm join` copies the data directory, and the .conf files in the folder of postgresql.conf. */
+function neededElsewhere({ settings, lines, tablespaces, files, place }: Existing): readonly string[] {
+  const isCopied = (path: string): boolean =>
+    [place.dataDirectory, settings['data_directory']].some((data) => path.startsWith(`${data}/`)) ||
+    (path.startsWith(`${dirname(files.config)}/`) && path.endsWith('.conf')) ||
+    path === places.postgresSettings;
+  const used = ['hba_file', 'ident_file', 'ssl_ca_file', 'ssl_crl_file'].map((name) => settings[name] ?? '');
+  const paths = [...lines.map(({ file }) => file ?? ''), ...used]
+    .filter((path) => path !== '')
+    .map((path) => resolve(place.dataDirectory, path));
+  const before = 'Before a database host joins,';
+  return [
+    ...some(
+      paths.filter((path) => !isCopied(path)),
+      (all) => `${before} copy these files to it: ${all}`,
+    ),
+    ...some(
+      tablespaces,
+      (all) => `${before} create these folders for tablespaces on it, empty and owned by postgres: ${all}`,
+    ),
+    ...some(
+      itemsOf(settings['shared_preload_libraries'] ?? ''),
+      (all) => `${before} install your extensions on it. PostgreSQL does not start without: ${all}`,
+    ),
+    ...(settings['archive_mode'] === 'off'
+      ? []
+      : [`${before} make your archive_command work on it. Any host can become the primary`]),
+  ];
+}
+
+function lostInFailover({ settings, slots }: Existing): readonly string[] {
+  const commit = settings['synchronous_commit'] ?? '';
+  return [
+    ...(['on', 'remote_apply'].includes(commit)
+      ? []
+      : [`With synchronous_commit = ${commit}, a failover can lose acknowledged commits. Set it to on`]),
+    ...some(
+      slots,
+      (all) =>
+        `These replication slots exist only on this host, so their consumers cannot follow the primary to another one: ${all}`,
+    ),
+  ];
+}

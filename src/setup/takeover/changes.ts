@@ -1,0 +1,105 @@
+import { ENFORCED_SETTINGS } from '../../postgres/server/settings.js';
+import { debianClusterOf } from '../debian/cluster.js';
+import { extraEndpoints, pooledEndpoint } from '../endpoints.js';
+import { places, ports } from '../places.js';
+import type { System } from '../system.js';
+import { certificateFile, whyNotKept } from './certificate.js';
+import { COPY_ENDING } from './copies.js';
+import type { Existing } from './inspect.js';
+import type { Examined } from './obstacles.js';
+import { INCLUDE_LINE, ownRules } from './own-lines.js';
+import { OVERRIDDEN } from './own-settings.js';
+
+/** A file or a part of the host, and what happens to it. */
+type Change = readonly [subject: string, ...details: readonly string[]];
+
+/** Lists every change that the takeover makes. */
+export async function describeChanges(system: System, given: Examined, hasOwnEtcd: boolean): Promise<string> {
+  const { existing } = given;
+  const { files, takeover } = existing;
+  const changes: readonly Change[] = [
+    [files.config, `add at the end: ${INCLUDE_LINE}`],
+    [files.hba, "add at the top, for pgcm's own roles:", ...ownRules(takeover).map((rule) => `  ${rule}`)],
+    [files.auto, ...settingChanges(existing)],
+    ['TLS', certificateChange(given)],
+    ['The database', ...databaseChanges(existing)],
+    ...debianChanges(existing),
+    ['PgBouncer', ...(await bouncerChanges(system))],
+    ['This host', ...hostChanges(hasOwnEtcd)],
+  ];
+  const lines = changes.flatMap(([subject, ...details]) => [
+    `  ${subject}`,
+    ...details.map((one) => `    ${one}`),
+  ]);
+  return (
+    'pgcm makes these changes, and does not restart PostgreSQL. ' +
+    `Beside each file that it changes, it keeps a copy: FILE${COPY_ENDING}\n\n${lines.join('\n')}\n\n`
+  );
+}
+
+function settingChanges({ settings }: Existing): readonly string[] {
+  const enforced = Object.entries(ENFORCED_SETTINGS).map(([name, value]) =>
+    settings[name] === value
+      ? `set ${name} = ${value}`
+      : `set ${name} = ${value} (now: ${settings[name] ?? ''})`,
+  );
+  const managed = OVERRIDDEN.filter((name) => !(name in ENFORCED_SETTINGS));
+  const standbys = settings['synchronous_standby_names'] ?? '';
+  return [
+    ...enforced,
+    `manage ${managed.join(', ')}`,
+    ...(standbys === '' ? [] : [`commits stop waiting for your synchronous standbys (now: ${standbys})`]),
+    'from its next start on, the data directory has a file standby.signal: only pgcm makes this server a primary',
+  ];
+}
+
+function certificateChange({ existing, host, certificate }: Examined): string {
+  const file = certificateFile(existing);
+  switch (certificate) {
+    case 'none':
+      return `turn on TLS, with the certificate ${places.postgresCert}`;
+    case 'cluster':
+      return `keep the certificate ${file}`;
+    case 'accepted':
+      return `keep the certificate ${file}, which you continue to renew yourself`;
+    case 'placeholder':
+    case 'foreign':
+      return `use the certificate ${places.postgresCert} instead of ${file}, because ${whyNotKept(host)}`;
+  }
+}
+
+function databaseChanges({ takeover: { standbyUser, createsApp } }: Existing): readonly string[] {
+  return [
+    `create the role ${standbyUser}, which copies all data to the standbys, and one replication slot for each standby`,
+    'create the role pgcm, which has no password, and may monitor the server',
+    'create the role pgcm_proxy, which gives the password hashes of ordinary roles to the PgBouncer of each host',
+    "create the schema pgcm in the database postgres, for pgcm's functions",
+    ...(createsApp ? ['create the role app, and the empty database app'] : []),
+  ];
+}
+
+function debianChanges(existing: Existing): readonly Change[] {
+  const cluster = debianClusterOf(existing.place);
+  if (cluster === undefined) return [];
+  return [[cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL']];
+}
+
+async function bouncerChanges(system: System): Promise<readonly string[]> {
+  const isRunning = await system.isActive(pooledEndpoint.unit);
+  const all = [pooledEndpoint, ...extraEndpoints].map(({ port }) => port).join(', ');
+  return [
+    `replace ${pooledEndpoint.ini} and ${places.bouncerUsers}, and give ${places.bouncer} to the user pgcm-proxy`,
+    `create ${places.bouncerTemplate} and ${places.bouncerDropIn}`,
+    ...(isRunning ? ['restart pgbouncer.service, which disconnects the clients that it has now'] : []),
+    `listen on the ports ${all} of all addresses. A client gets in only if pg_hba.conf admits it`,
+  ];
+}
+
+function hostChanges(hasOwnEtcd: boolean): readonly string[] {
+  const etcd = `disable etcd.service if it has no data, and start pgcm-etcd on the ports ${ports.etcdClients} and ${ports.etcdMembers}`;
+  return [
+    `create /etc/pgcm and ${places.state}, and add the user postgres to the group pgcm`,
+    `start pgcm-supervise (port ${ports.api}), pgcm-proxy, pgcm-join.socket (port ${ports.join}) and pgcm-renew.timer`,
+    ...(hasOwnEtcd ? [etcd] : []),
+  ];
+}

@@ -3,7 +3,9 @@ import type { CoordinationStore } from '../domain/coordination.js';
 import { PgcmError } from '../domain/errors.js';
 import { SESSION_OPTIONS } from '../domain/session-settings.js';
 import { packageFile, programFile } from '../util/package-root.js';
-import type { ClusterSecrets, Place } from './cluster-secrets.js';
+import { readSecrets, type ClusterSecrets, type Place } from './cluster-secrets.js';
+import { guardFromDebian } from './debian/guard.js';
+import { prepareFolders } from './debian/folders.js';
 import { places } from './places.js';
 import { until } from './steps.js';
 import { CREATE_RULES_FUNCTION } from './takeover/client-rules.js';
@@ -27,6 +29,11 @@ export async function startSupervise(system: System): Promise<void> {
   const dropIn = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
   const settings = await system.read(packageFile('systemd', 'native.conf'));
   const hasChanged = await system.write(dropIn, settings ?? '', worldReadable);
+  const secrets = await readSecrets(system);
+  if (secrets !== undefined) {
+    await prepareFolders(system, secrets.place);
+    await guardFromDebian(system, secrets);
+  }
   if (hasChanged) await system.run('systemctl', ['daemon-reload']);
   await system.enable(UNIT);
 }

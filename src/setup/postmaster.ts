@@ -1,6 +1,8 @@
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { PgcmError } from '../domain/errors.js';
 import { ifExists } from '../util/if-exists.js';
+import type { ClusterSecrets } from './cluster-secrets.js';
 import type { System } from './system.js';
 
 export interface Postmaster {
@@ -19,4 +21,34 @@ export async function runningIn(system: Pick<System, 'read'>, data: string): Pro
   // A name with @ is an abstract socket, which has no folder.
   const socketDir = /^[^@]/.test(socket) ? resolve(data, socket) : undefined;
   return { pid: Number(pid), port: Number(port), socketDir };
+}
+
+export const programOf = (version: string, name: string): string =>
+  `/usr/lib/postgresql/${version}/bin/${name}`;
+
+/** The value of a setting in the configuration files. */
+export function configured(
+  system: System,
+  { postgres, place }: Pick<ClusterSecrets, 'postgres' | 'place'>,
+  name: string,
+): Promise<string> {
+  const config = place.configFile === '' ? [] : ['-c', `config_file=${place.configFile}`];
+  const args = ['-D', place.dataDirectory, ...config, '-C', name];
+  return system.run(programOf(postgres, 'postgres'), args, {
+    as: 'postgres',
+    what: "reading PostgreSQL's configuration",
+  });
+}
+
+/** Stops the server with a fast shutdown, if it runs. */
+export async function stopPostgres(system: System, data: string): Promise<void> {
+  const version = (await system.read(`${data}/PG_VERSION`))?.trim();
+  if (version === undefined) return;
+  const control = (command: string): Promise<boolean> =>
+    system.succeeds(programOf(version, 'pg_ctl'), [command, '-D', data], { as: 'postgres', timeout: 90_000 });
+  if ((await control('stop')) || !(await control('status'))) return;
+  throw new PgcmError(
+    'timed-out',
+    `PostgreSQL in ${data} did not stop within a minute. Run pgcm leave again`,
+  );
 }

@@ -5,6 +5,7 @@ import { readOnlyIni } from '../../src/pgbouncer/endpoints/read-only-ini.js';
 import { sessionIni } from '../../src/pgbouncer/endpoints/session-ini.js';
 import { aliasesIn, bouncerRules, contains, type SiteRule } from '../../src/pgbouncer/hba.js';
 import { newTemplate } from '../../src/setup/bouncer.js';
+import { sandboxFor } from '../../src/setup/debian/folders.js';
 import { places } from '../../src/setup/places.js';
 import { withClientRules } from '../../src/setup/takeover/client-rules.js';
 import {
@@ -131,4 +132,10 @@ describe('the rules for PgBouncer', () => {
       [true, false, false, false],
     );
   });
+});
+
+it('pgcm supervise gets out of its sandbox only for folders that need it', () => {
+  assert.equal(sandboxFor(['/var/lib/postgresql/17/main', '/etc/postgresql/17/main', '/srv/home/data']), '');
+  assert.match(sandboxFor(['/home/dba/data']), /\nProtectHome=no\n$/);
+  assert.match(sandboxFor(['/usr/local/pgsql/data']), /\[Service\]\nProtectSystem=no\n$/);
 });

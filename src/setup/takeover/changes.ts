@@ -1,5 +1,6 @@
 import { ENFORCED_SETTINGS } from '../../postgres/server/settings.js';
 import { debianClusterOf } from '../debian/cluster.js';
+import { guardFiles } from '../debian/guard.js';
 import { extraEndpoints, pooledEndpoint } from '../endpoints.js';
 import { places, ports } from '../places.js';
 import type { System } from '../system.js';
@@ -80,8 +81,18 @@ function databaseChanges({ takeover: { standbyUser, createsApp } }: Existing): r
 
 function debianChanges(existing: Existing): readonly Change[] {
   const cluster = debianClusterOf(existing.place);
-  if (cluster === undefined) return [];
-  return [[cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL']];
+  const tools: Change = [
+    "Debian's tools",
+    'make systemctl refuse to stop or restart postgresql. A reload still works',
+    ...(cluster === undefined
+      ? []
+      : [`take the running server out of ${cluster.unit}, so that a package upgrade does not stop it`]),
+    `mark postgresql-${existing.postgres} as manually installed, so that apt autoremove keeps it`,
+    ...guardFiles(cluster).map((file) => `create ${file}`),
+  ];
+  return cluster === undefined
+    ? [tools]
+    : [[cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'], tools];
 }
 
 async function bouncerChanges(system: System): Promise<readonly string[]> {

@@ -4,6 +4,7 @@ import { describeError, hasCode } from '../../domain/errors.js';
 import { ConsoleClient, type Row } from '../../pgbouncer/console-connection.js';
 import { ifExists } from '../../util/if-exists.js';
 import { installDropIn, startEndpoint } from '../bouncer.js';
+import { guardStep } from '../debian/update.js';
 import { pooledEndpoint } from '../endpoints.js';
 import { signLocalCertificate } from '../identity.js';
 import { places } from '../places.js';
@@ -54,7 +55,7 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
   };
   const files = [plan.template, plan.config].filter(isChanged);
   return [
-    ...(plan.host === 'app' ? [certificate] : []),
+    ...(plan.host === 'app' ? [certificate] : [guardStep(system, note)]),
     limit,
     ...files.map(write),
     ...(files.length > 0 || (await isProxyBehind(given)) ? [restart] : []),

@@ -1,8 +1,11 @@
+import { hasCode } from '../domain/errors.js';
+import { readSecrets } from '../setup/cluster-secrets.js';
+import { externalEtcdSettings } from '../setup/external-etcd.js';
+import { handBackSteps, isLastHost, type HandBack } from '../setup/hand-back/steps.js';
 import { leaveSteps } from '../setup/leave.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
-import { externalEtcdSettings } from '../setup/external-etcd.js';
-import type { Command } from './context.js';
+import type { Command, Output } from './context.js';
 import { openEtcd } from './parts.js';
 import { memberName } from './native.js';
 import { requireRoot, showPlan, silentLog } from './setup.js';
@@ -13,12 +16,21 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
+  const system = new System(signal);
+  const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
   try {
-    const steps = leaveSteps(
-      { name, etcd, isExternalEtcd, log: silentLog, signal },
-      data,
-      new System(signal),
-    );
+    const secrets = await readSecrets(system);
+    const isLast = await isLastHost(given, system).catch((error: unknown) => {
+      // A plan needs no etcd.
+      if (config['dry-run'] && hasCode(error, 'unavailable', 'timed-out')) return false;
+      throw error;
+    });
+    if (secrets !== undefined && isLast) {
+      const routeKey = config['etcd-postgres-master-key'];
+      await handBack({ ...given, system, secrets, routeKey }, config['dry-run'], stdout);
+      return 0;
+    }
+    const steps = leaveSteps(given, data, system);
     if (config['dry-run']) {
       stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
       showPlan(steps, stdout);
@@ -35,3 +47,24 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   stdout.write(`\n${name} no longer belongs to the cluster. ${rest}\n`);
   return 0;
 };
+
+async function handBack(given: Omit<HandBack, 'note'>, isDryRun: boolean, stdout: Output): Promise<void> {
+  const notes: string[] = [];
+  const steps = handBackSteps({ ...given, note: (text) => notes.push(`${text}\n`) });
+  // package/prerm looks for the beginning of this text.
+  stdout.write(
+    `This is the last database host, so the cluster ends. PostgreSQL on ${given.name} restarts once, under Debian's service.\n\n`,
+  );
+  if (isDryRun) {
+    showPlan(steps, stdout);
+    return;
+  }
+  try {
+    await runSteps(steps, stdout);
+  } finally {
+    if (notes.length > 0) stdout.write(`\n${notes.join('')}`);
+  }
+  stdout.write(
+    `\nThe database is writable, and no longer needs pgcm. To remove the program: apt purge pgcm\n`,
+  );
+}

@@ -6,14 +6,17 @@ import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { keys } from '../etcd/stores/keys.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed } from './app-names.js';
-import { extraEndpoints } from './endpoints.js';
+import { readSecrets } from './cluster-secrets.js';
+import { endGuard } from './debian/guard.js';
 import { reading } from './etcd.js';
+import { handOverEtcd, withOtherMembers } from './leave-etcd.js';
+import { deleteState, stopBouncers, stopSupervise, turnOff } from './leave-host.js';
 import { untilReadersLeft } from './leave-readers.js';
 import { places } from './places.js';
+import { stopPostgres } from './postmaster.js';
 import { hostStore, readRoster, type EtcdAccess } from './roster.js';
 import { until, type Step } from './steps.js';
 import type { System } from './system.js';
-import { giveUpVip } from './virtual-address.js';
 
 export interface LeaveOptions extends EtcdAccess {
   readonly name: string;
@@ -71,71 +74,68 @@ async function isNameInUse(given: LeaveOptions): Promise<boolean> {
   return names.includes(name) || apps.some((identity) => isNamed(identity, name));
 }
 
-/** Returns the steps of `pgcm leave`. `data` is the path of the data directory, or '' on an application host. */
+/**
+ * Returns the steps of `pgcm leave`, for any host but the last database host.
+ * @param data the path of the data directory, or '' on an application host
+ */
 export function leaveSteps(given: LeaveOptions, data: string, system: System): readonly Step[] {
   const { etcd, isExternalEtcd, signal } = given;
-  const off = (...units: readonly string[]): Promise<string> =>
-    system.run('systemctl', ['disable', '--now', '--quiet', ...units]);
-  const proxy: Step = {
-    what: 'stop PgBouncer and pgcm proxy',
-    run: async () => {
-      await giveUpVip(system);
-      await off('pgcm-proxy', 'pgbouncer', ...extraEndpoints.map(({ unit }) => unit), 'pgcm-renew.timer');
-    },
-  };
   const remove: Step = {
     what: 'delete the certificate, the passwords and the configuration of this host',
     run: async () => {
+      const secrets = await readSecrets(system);
+      if (secrets !== undefined) await endGuard(system, secrets);
       await system.run('rm', ['-rf', '/etc/pgcm', places.tokens]);
     },
   };
-  if (data === '') return [proxy, remove];
+  if (data === '') return [stopBouncers(system), remove];
   return [
     {
-      what: 'check that another host is the primary',
+      what: 'check that the cluster works without this host',
       run: async () => {
         if (await wasRemoved(given, system)) return;
-        await requireOtherPrimary(given, 'Move the primary first: pgcm failover');
+        await requireOtherPrimary(
+          given,
+          "Move the primary first: pgcm failover. To give the database back to Debian's service, let all other database hosts leave first",
+        );
+        if (!isExternalEtcd) await handOverEtcd(given, system);
       },
     },
-    proxy,
+    stopBouncers(system),
     {
       what: 'stop PostgreSQL',
       run: async () => {
-        await off('pgcm-supervise', 'pgcm-join.socket');
+        await stopSupervise(system);
         await untilReadersLeft(system, data, signal);
-        const version = (await system.read(`${data}/PG_VERSION`))?.trim() ?? '';
-        const control = (command: string): Promise<boolean> =>
-          system.succeeds(`/usr/lib/postgresql/${version}/bin/pg_ctl`, [command, '-D', data], {
-            as: 'postgres',
-          });
-        if ((await control('stop')) || !(await control('status'))) return;
-        throw new PgcmError(
-          'timed-out',
-          `PostgreSQL in ${data} did not stop within a minute. Run pgcm leave again`,
-        );
+        await stopPostgres(system, data);
       },
     },
     {
       what: 'remove this host from etcd',
       run: async () => {
-        const isRemoved = await wasRemoved(given, system);
-        // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
-        // etcd writes for some seconds.
-        if (!isExternalEtcd && !isRemoved) await etcd.moveLeader(signal);
-        // Even a removed host has keys to delete, because its proxy has registered again.
-        if (!isRemoved || !(await isNameInUse(given))) await forget(given);
+        if (await wasRemoved(given, system)) {
+          // Even a removed host has keys to delete, because its proxy has registered again.
+          if (!(await isNameInUse(given))) await forget(given);
+        } else if (isExternalEtcd) {
+          await forget(given);
+        } else {
+          // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
+          // etcd writes for some seconds.
+          await etcd.moveLeader(signal);
+          await withOtherMembers(given, system, (other) => forget({ ...given, etcd: other }));
+        }
         if (isExternalEtcd) return;
-        await off('pgcm-etcd');
+        await turnOff(system, 'pgcm-etcd');
         // The old etcd data would prevent this host from joining the cluster again.
         await system.run('rm', ['-rf', `${places.etcdData}/member`]);
       },
     },
     remove,
     {
-      what: `delete /var/lib/pgcm, and keep the data in ${data}`,
-      run: async () => {
-        await system.run('rm', ['-rf', '/var/lib/pgcm']);
+      what: `delete ${places.state}, and keep the data in ${data}`,
+      run: async (report) => {
+        const spooled = await deleteState(system);
+        if (spooled !== undefined) report(`${spooled}\n`);
       },
     },
   ];

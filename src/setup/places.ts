@@ -35,6 +35,8 @@ export const places = {
   reloadPending: '/run/pgcm-reload-pending',
   /** The random ID that `pgcm supervise` gives this host. */
   hostId: '/var/lib/pgcm/host',
+  /** This file exists while the last host gives its database back. */
+  handingBack: `${folder}/handing-back`,
   state: '/var/lib/pgcm',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',

@@ -6,7 +6,7 @@ import type { Checkup, ServerCheckup } from '../../src/domain/checkup.js';
 import { barrierAround } from '../../src/domain/synchronous-names.js';
 import { checkupMessage } from '../../src/grpc/checkup.js';
 import { PostgresDoctor } from '../../src/postgres/checkup/doctor.js';
-import type { Connection, Row } from '../../src/postgres/client/connection.js';
+import type { Row } from '../../src/postgres/client/connection.js';
 import { PAUSABLE, Pauses } from '../../src/postgres/server/archive-pauses.js';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
@@ -207,7 +207,7 @@ describe('the checkup of a real PostgreSQL', () => {
     for (const name of paused) pauses.pause(name);
     const client = await primary.connect();
     const connection = { query: async (sql: string) => (await client.query(sql)).rows as readonly Row[] };
-    await pauses.alter(connection as Connection).finally(() => client.end());
+    await pauses.alter(connection).finally(() => client.end());
     await reload();
     await until(({ uncompared }) => uncompared.join() === paused.join());
     const { configErrors, settings } = await check();

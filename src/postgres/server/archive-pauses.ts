@@ -1,5 +1,5 @@
 import { FOREIGN_BYTE } from '../../util/editable-text.js';
-import type { Connection } from '../client/connection.js';
+import type { Session } from '../client/connection.js';
 import { PAUSED_COMMAND, quoteText, readSettings, writeSettings } from './settings.js';
 
 /**
@@ -91,7 +91,7 @@ export class Pauses {
   }
 
   /** Runs ALTER SYSTEM, and requests a reload. */
-  async alter(connection: Connection): Promise<void> {
+  async alter(connection: Session): Promise<void> {
     // SQL cannot carry a value that is invalid in the encoding of the database, such as a path in Latin-1.
     const needsFile = [...this.#changes.values()].some((value = '') => FOREIGN_BYTE.test(value));
     if (needsFile) await this.write();

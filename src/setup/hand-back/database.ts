@@ -1,0 +1,104 @@
+import { join } from 'node:path';
+import { describeError, hasCode } from '../../domain/errors.js';
+import { PAUSABLE, Pauses } from '../../postgres/server/archive-pauses.js';
+import { quoteText, readSettings } from '../../postgres/server/settings.js';
+import { standbyUserOf, type ClusterSecrets } from '../cluster-secrets.js';
+import { places } from '../places.js';
+import { editAsPostgres } from '../postgres-files.js';
+import { sql } from '../postgres.js';
+import { configured } from '../postmaster.js';
+import type { System } from '../system.js';
+import { ownRules, withoutInclude, withoutOwnRules } from '../takeover/own-lines.js';
+import { withoutOwnSettings } from '../takeover/own-settings.js';
+
+type Server = Pick<ClusterSecrets, 'postgres' | 'place'>;
+
+export const configFileOf = ({ place }: Server): string =>
+  place.configFile || join(place.dataDirectory, 'postgresql.conf');
+
+/**
+ * Undoes pgcm's changes to the files of a stopped server, so that it starts as a primary. What the administrator has
+ * changed since the takeover stays, so the old copies are of no use here.
+ */
+export async function restoreFiles(system: System, secrets: ClusterSecrets): Promise<void> {
+  const { place, takeover } = secrets;
+  const data = place.dataDirectory;
+  const rules = takeover === undefined ? [] : ownRules(takeover);
+  await editAsPostgres(system, await configured(system, secrets, 'hba_file'), (text) =>
+    withoutOwnRules(text, rules),
+  );
+  await editAsPostgres(system, configFileOf(secrets), withoutInclude);
+  const [auto, now] = [join(data, 'postgresql.auto.conf'), await readSettings(data)];
+  if ((await system.read(auto)) !== undefined) {
+    await editAsPostgres(system, auto, (text) => withoutOwnSettings(text, now, takeover?.settings ?? {}));
+  }
+  await system.run('rm', ['-f', '--', join(data, 'standby.signal')], { as: 'postgres' });
+  await system.run('sync', ['--', data], { as: 'postgres' });
+}
+
+export interface Tidying {
+  readonly system: System;
+  readonly secrets: ClusterSecrets;
+  readonly note: (text: string) => void;
+}
+
+/** Removes from the running server what only a cluster needs. */
+export async function tidyDatabase({ system, secrets, note }: Tidying): Promise<void> {
+  const run = (statements: string): Promise<string> => sql(system, secrets.place, statements);
+  await resumeArchiving(secrets.place.dataDirectory, run);
+  const standbys = await run('SHOW synchronous_standby_names');
+  if (standbys !== '') {
+    await run(`ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf()`);
+    note(
+      `Commits would wait for your standbys (${standbys}). When they are back, run: ALTER SYSTEM RESET synchronous_standby_names`,
+    );
+  }
+  const slots = ((await system.read(join(places.state, 'slots'))) ?? '').split('\n').map(quoteText);
+  await run(`SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+    WHERE slot_name IN (${slots.join(', ')}) AND slot_type = 'physical' AND NOT active`);
+  const drop = async (what: string, statements: string): Promise<void> => {
+    try {
+      await run(
+        `SET synchronous_commit = local; SET client_min_messages = error; \\set VERBOSITY terse\n${statements}`,
+      );
+    } catch (error) {
+      if (!hasCode(error, 'unavailable')) throw error;
+      note(`${what} stays: ${describeError(error)}`);
+    }
+  };
+  const functions = 'pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history()';
+  await drop('The schema pgcm', `DROP FUNCTION IF EXISTS ${functions}; DROP SCHEMA IF EXISTS pgcm`);
+  // Earlier releases did not note whether a server that they took over already had the role `replicator`.
+  const isOwn = secrets.takeover !== undefined || secrets.place.dataDirectory.endsWith('/pgcm');
+  if (!isOwn)
+    note(
+      'The role replicator stays. Unless you had it before pgcm, run: DROP OWNED BY replicator; DROP ROLE replicator',
+    );
+  for (const role of [...(isOwn ? [standbyUserOf(secrets)] : []), 'pgcm_proxy', 'pgcm']) {
+    if ((await run(`SELECT count(*) FROM pg_roles WHERE rolname = '${role}'`)) === '0') continue;
+    // Unlike DROP OWNED, this cannot drop a table of the site. If DROP ROLE fails, nobody can use the old password.
+    await drop(
+      `The role ${role}, which can no longer log in,`,
+      `ALTER ROLE ${role} NOLOGIN; ${revokeFrom(role)}; DROP ROLE ${role}`,
+    );
+  }
+}
+
+const revokeFrom = (
+  role: string,
+): string => `REVOKE ALL ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+  pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) FROM ${role}`;
+
+/** pgcm may have been stopped while it had paused the commands of the archive. */
+async function resumeArchiving(data: string, run: (statements: string) => Promise<string>): Promise<void> {
+  const pauses = await Pauses.read(data);
+  pauses.resume(...PAUSABLE);
+  const statements: string[] = [];
+  await pauses.alter({
+    query: (statement: string) => {
+      statements.push(statement);
+      return Promise.resolve([]);
+    },
+  });
+  if (statements.length > 0) await run(statements.join(';\n'));
+}

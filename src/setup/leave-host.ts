@@ -1,0 +1,60 @@
+import { WalSpool } from '../postgres/server/wal-spool.js';
+import { extraEndpoints } from './endpoints.js';
+import { places } from './places.js';
+import type { Step } from './steps.js';
+import type { System } from './system.js';
+import { giveUpVip } from './virtual-address.js';
+
+/** What every host does when it leaves. */
+
+/** The folder for what `pgcm leave` must not delete. */
+export const KEPT = '/var/backups/pgcm';
+
+export async function turnOff(system: System, ...units: readonly string[]): Promise<void> {
+  await system.run('systemctl', ['disable', '--now', '--quiet', ...units]);
+}
+
+export const stopBouncers = (system: System): Step => ({
+  what: 'stop PgBouncer and pgcm proxy',
+  run: async () => {
+    await giveUpVip(system);
+    await turnOff(
+      system,
+      'pgcm-proxy',
+      'pgbouncer',
+      ...extraEndpoints.map(({ unit }) => unit),
+      'pgcm-renew.timer',
+    );
+  },
+});
+
+/** Stops the services of a database host, except for etcd. PostgreSQL keeps running. */
+export async function stopSupervise(system: System): Promise<void> {
+  await turnOff(system, 'pgcm-supervise', 'pgcm-join.socket');
+  // Other units start these, and they may be missing from a host that was set up by hand.
+  for (const unit of ['pgcm-join.service', 'pgcm-shutdown.service']) {
+    if (await system.isActive(unit)) await system.run('systemctl', ['stop', unit]);
+  }
+}
+
+export async function keep(system: System, path: string): Promise<void> {
+  await system.folder(KEPT, { owner: 'root:root', mode: 0o700 });
+  await system.run('mv', ['--backup=numbered', '--target-directory', KEPT, '--', path], {
+    timeout: 3_600_000,
+  });
+}
+
+/**
+ * Deletes pgcm's state directory, except for WAL that the archive still lacks.
+ * @returns a note about such WAL
+ */
+export async function deleteState(system: System): Promise<string | undefined> {
+  let note: string | undefined;
+  for (const spool of await WalSpool.all({ stateDirectory: places.state })) {
+    if ((await spool.names()).length === 0) continue;
+    await keep(system, spool.folder);
+    note = `Your WAL archive lacks the files in ${KEPT}/${spool.systemIdentifier}. Archive them, or take a new base backup.`;
+  }
+  await system.run('rm', ['-rf', places.state]);
+  return note;
+}

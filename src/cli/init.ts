@@ -2,6 +2,7 @@ import { readSecrets } from '../setup/cluster-secrets.js';
 import { connectionString } from '../setup/database-host.js';
 import { examine } from '../setup/existing.js';
 import { initSteps } from '../setup/init.js';
+import { requirePackage } from '../setup/installation.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
@@ -15,6 +16,7 @@ import { vipSteps } from './vip.js';
 export const run: Command<'init'> = async ({ config, flags, signal, stdout }) => {
   requireRoot('init');
   const system = new System(signal);
+  await requirePackage(system, 'init');
   const host = await thisHost(config);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);

@@ -1,6 +1,7 @@
 import { lookup } from 'node:dns/promises';
 import { PgcmError } from '../domain/errors.js';
 import { connectionString } from '../setup/database-host.js';
+import { requirePackage } from '../setup/installation.js';
 import { appSteps, databaseSteps } from '../setup/join.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
@@ -26,6 +27,7 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   });
   const host = await thisHost(config, address);
   const system = new System(signal);
+  await requirePackage(system, 'join');
   // This is the last systemd unit that `pgcm join` enables. If it is enabled, this host has already joined.
   const last = app ? 'pgcm-renew.timer' : 'pgcm-join.socket';
   if (await system.succeeds('systemctl', ['is-enabled', '--quiet', last])) {

@@ -35,6 +35,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Installs PostgreSQL with everything around it: etcd, PgBouncer, certificates, passwords, and services that start at ' +
         'boot. The command chooses all settings itself. At the end, it prints the `pgcm join` command for the next host. Needs root.',
       'If the command is interrupted, run it again: it resumes where it stopped. On a host that is fully set up, it changes nothing.',
+      'With --existing, it first lists every change. Add --dry-run to see only that list.',
     ],
     statuses: usual,
   },

@@ -75,7 +75,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'remove this host from the cluster',
     about: [
       'Stops PostgreSQL, PgBouncer and etcd on this host, and removes the host from the cluster. The database stays on the ' +
-        'disk. The primary cannot leave: run `pgcm failover` first. Needs root.',
+        "disk. The primary can leave only as the last database host. It then gives the database back to Debian's service. Needs root.",
     ],
     statuses: usual,
   },

@@ -1,0 +1,128 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import { commandsOf, inlineCommandOf } from '../support/manual.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
+
+export const onlyInFullRun = 'it installs a second cluster like that of readme.test.ts';
+
+const operations = 'docs/operations.md';
+const troubleshooting = 'docs/troubleshooting.md';
+
+describe('the commands of the how-to pages, on the cluster of the README', () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  /** The values for the placeholders in the commands for PostgreSQL. */
+  let paths: Readonly<Record<'VERSION' | 'DATA' | 'DATA_DIRECTORY', string>>;
+  before(async () => {
+    hosts = await bootReadmeHosts({ name: 't-manual', isInstalled: true });
+    await createCluster(hosts, () => undefined);
+    await untilWell(hosts, 'app1');
+    const VERSION = (await hosts.check('pg01', 'ls /usr/lib/postgresql')).trim();
+    const DATA = `/var/lib/postgresql/${VERSION}/pgcm`;
+    paths = { VERSION, DATA, DATA_DIRECTORY: DATA };
+    writers = await Writers.start(hosts, ['app1']);
+  });
+  after(() => hosts.end());
+
+  /** Runs the commands as root in one shell, and fails if one of them fails. */
+  const run = (host: ReadmeHost, commands: readonly string[]): Promise<string> =>
+    hosts.check(host, ['set -e', ...commands].join('\n'), { timeoutMs: 120_000 });
+  const asPostgres = (command: string): string => `cd / && runuser -u postgres -- ${command}`;
+  const ask = async (host: ReadmeHost, query: string): Promise<string> =>
+    (await hosts.run(host, asPostgres(`psql -XAtc "${query}"`))).stdout.trim();
+  const etcdctl = commandsOf(troubleshooting, 'Use etcdctl');
+
+  it('look at the cluster', async () => {
+    assert.match(await run('pg02', commandsOf(operations, '1. Check first')), /All is well/);
+    assert.match(await run('pg02', commandsOf(troubleshooting, 'Fix a problem')), /All is well/);
+    assert.match(
+      await run('pg02', commandsOf(troubleshooting, 'A member does not work')),
+      /native\.decision/,
+    );
+  });
+
+  it('move the primary, and clean up', async () => {
+    const [old, target] = [await primaryOf(hosts), await targetOf(hosts, 'pg01')];
+    const [toAny = '', toChosen = ''] = commandsOf(operations, '2. Start the switchover', { pg03: old });
+    await run('pg01', [toAny]);
+    assert.equal(await primaryOf(hosts), target);
+    await untilWell(hosts, 'pg01');
+    await run('pg01', [toChosen, ...commandsOf(troubleshooting, 'A failover command died')]);
+    assert.equal(await primaryOf(hosts), old);
+  });
+
+  it('stop PostgreSQL on the host of the primary, and start it again', async () => {
+    const heading = 'Stop PostgreSQL on one host';
+    await untilWell(hosts, 'pg01');
+    const host = await primaryOf(hosts);
+    await run(host, commandsOf(operations, heading, paths));
+    assert.equal((await hosts.run(host, 'pgrep -x postgres')).stdout, '');
+    await writers.untilAllWrite();
+    await run(host, [inlineCommandOf(operations, heading, /^systemctl start/)]);
+    await untilWell(hosts, host);
+  });
+
+  it('change an option that config.toml suggests', async () => {
+    const restart = inlineCommandOf(
+      'docs/install.md',
+      'What a host runs',
+      /^systemctl restart pgcm-supervise/,
+    );
+    const change = `sed -i 's/^#sync-standbys = 1$/sync-standbys = 2/' /etc/pgcm/config.toml`;
+    for (const host of databaseHosts) await run(host, [change, restart]);
+    const primary = await primaryOf(hosts);
+    await eventually(async () => /^FIRST 2 /.test(await ask(primary, 'show synchronous_standby_names')), {
+      limit: 60_000,
+      every: 200,
+      what: 'commits wait for two standbys',
+    });
+    await untilWell(hosts, 'pg01');
+  });
+
+  it('compact etcd', async () => {
+    const [status = ''] = commandsOf(troubleshooting, 'etcd is full');
+    const [, REVISION = ''] = /"Revision" : (\d+)/.exec(await run('pg01', [...etcdctl, status])) ?? [];
+    const said = await run('pg01', [
+      ...etcdctl,
+      ...commandsOf(troubleshooting, 'etcd is full', { REVISION }),
+    ]);
+    assert.match(said, new RegExp(`compacted revision ${REVISION}\\b`));
+    assert.equal(said.match(/^Finished defragmenting/gm)?.length, 3);
+    await untilWell(hosts, 'pg01');
+  });
+
+  it('no client has seen an error so far, and no row is lost', () => writers.stopAndCheck());
+
+  it('replace the entitlement record', async () => {
+    const NODE = await primaryOf(hosts);
+    const remove = commandsOf(troubleshooting, 'All members that may be promoted are lost');
+    assert.equal((await run(NODE, [...etcdctl, ...remove])).trim(), '1');
+    await run(NODE, commandsOf(troubleshooting, 'The record of who may be promoted is lost', { NODE }));
+    await untilWell(hosts, 'pg01');
+    await sql(hosts, 'app1', 'create table after_adopt ()');
+  });
+
+  it('lower max_connections', async () => {
+    const [page, heading] = ['docs/settings.md', 'Change max_connections or another limit'] as const;
+    const [restartStandby = '', ...restartPrimary] = commandsOf(page, heading, paths).map(asPostgres);
+    const primary = await primaryOf(hosts);
+    for (const host of databaseHosts) await ask(host, 'alter system set max_connections = 90');
+    await run(primary, [
+      inlineCommandOf(page, heading, /maintenance on/),
+      ...restartPrimary,
+      inlineCommandOf(page, heading, /maintenance off/),
+    ]);
+    for (const host of [primary, ...databaseHosts.filter((name) => name !== primary)]) {
+      if (host !== primary) await run(host, [restartStandby]);
+      await eventually(async () => (await ask(host, 'show max_connections')) === '90', {
+        limit: 60_000,
+        every: 200,
+        what: `${host} runs with the lower limit`,
+      });
+      await untilWell(hosts, host);
+    }
+  });
+});

@@ -24,7 +24,7 @@ const layers = {
   node: ['domain', 'util', 'pgbouncer/pausing', 'postgres/server', 'postgres/sync'],
   proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
   vip: ['domain', 'util', 'config', 'etcd', 'setup'],
-  setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer'],
+  setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server'],
 };
 
 const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;

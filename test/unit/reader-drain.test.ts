@@ -123,7 +123,7 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   it('pgcm leave waits until the readers are gone', async () => {
     const answers = ['2|700.5', '1|', '0|'];
     const system = {
-      read: () => Promise.resolve('77\n/data\n1\n5433\n'),
+      read: () => Promise.resolve(`${process.pid}\n/data\n1\n5433\n`),
       run: (_: string, args: readonly string[]) =>
         Promise.resolve(args.includes('5433') ? answers.shift() : 'NaN'),
     } as unknown as System;

@@ -59,7 +59,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
     await untilWell(hosts, 'pg01');
     const host = await primaryOf(hosts);
     await run(host, commandsOf(operations, heading, paths));
-    assert.equal((await hosts.run(host, 'pgrep -x postgres')).stdout, '');
+    assert.equal((await hosts.run(host, 'pidof postgres')).status, 1);
     await writers.untilAllWrite();
     await run(host, [inlineCommandOf(operations, heading, /^systemctl start/)]);
     await untilWell(hosts, host);

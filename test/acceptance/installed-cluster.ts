@@ -23,7 +23,7 @@ export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Pr
 }
 
 /** Four hosts and their clients share the processors, so an answer can take longer than on real hosts. */
-const patiently = 'PGCM_HEALTH_CHECK_TIMEOUT=15s';
+export const patiently = 'PGCM_HEALTH_CHECK_TIMEOUT=15s';
 
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {

@@ -4,7 +4,15 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf, inlineCommandOf } from '../support/manual.js';
-import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
+import {
+  databaseHosts,
+  patiently,
+  primaryOf,
+  sql,
+  targetOf,
+  untilWell,
+  Writers,
+} from './installed-cluster.js';
 
 export const onlyInFullRun = 'it installs a second cluster like that of readme.test.ts';
 
@@ -29,7 +37,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
 
   /** Runs the commands as root in one shell, and fails if one of them fails. */
   const run = (host: ReadmeHost, commands: readonly string[]): Promise<string> =>
-    hosts.check(host, ['set -e', ...commands].join('\n'), { timeoutMs: 120_000 });
+    hosts.check(host, ['set -e', `export ${patiently}`, ...commands].join('\n'), { timeoutMs: 120_000 });
   const asPostgres = (command: string): string => `cd / && runuser -u postgres -- ${command}`;
   const ask = async (host: ReadmeHost, query: string): Promise<string> =>
     (await hosts.run(host, asPostgres(`psql -XAtc "${query}"`))).stdout.trim();
@@ -109,12 +117,16 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
     const [page, heading] = ['docs/settings.md', 'Change max_connections or another limit'] as const;
     const [restartStandby = '', ...restartPrimary] = commandsOf(page, heading, paths).map(asPostgres);
     const primary = await primaryOf(hosts);
-    for (const host of databaseHosts) await ask(host, 'alter system set max_connections = 90');
-    await run(primary, [
-      inlineCommandOf(page, heading, /maintenance on/),
-      ...restartPrimary,
-      inlineCommandOf(page, heading, /maintenance off/),
-    ]);
+    for (const host of databaseHosts)
+      await run(host, [asPostgres(`psql -Xc 'alter system set max_connections = 90'`)]);
+    await run(primary, [inlineCommandOf(page, heading, /maintenance on/), ...restartPrimary]);
+    const status = async (): Promise<string> => (await hosts.run(primary, `${patiently} pgcm status`)).stdout;
+    await eventually(
+      async () => (await status()).match(/^pg0\d +\S+ +(primary|standby .* streaming) /gm)?.length === 3,
+      { limit: 60_000 },
+    );
+    await run(primary, [inlineCommandOf(page, heading, /maintenance off/)]);
+    assert.equal(await primaryOf(hosts), primary);
     for (const host of [primary, ...databaseHosts.filter((name) => name !== primary)]) {
       if (host !== primary) await run(host, [restartStandby]);
       await eventually(async () => (await ask(host, 'show max_connections')) === '90', {

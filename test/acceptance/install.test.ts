@@ -86,10 +86,10 @@ describe('the installation that the README describes', () => {
 
   it('running pgcm init a second time changes nothing', async () => {
     // After hosts have joined, two services still update files in the background. Let them finish first.
-    // pgcm-renew adds the new etcd members to pgcm's configuration, and pgcm-proxy adds the standbys to pgbouncer.ini.
+    // pgcm-renew adds the new etcd members to pgcm's configuration, and pgcm-proxy adds the standbys to read-only.ini.
     await hosts.check('pg01', 'systemctl start pgcm-renew');
     const listsBothStandbys = async (): Promise<boolean> =>
-      /^app_ro = host=\S+,\S+ /m.test(await hosts.check('pg01', 'cat /etc/pgbouncer/pgbouncer.ini'));
+      /^\* = host=\S+,\S+ /m.test(await hosts.check('pg01', 'cat /etc/pgbouncer/read-only.ini'));
     await eventually(listsBothStandbys, { limit: 60_000, every: 500, what: 'PgBouncer knows both standbys' });
     const files =
       'find /etc/pgcm /etc/pgbouncer -type f | sort | xargs sha256sum; pidof etcd pgbouncer; head -n 1 /var/lib/postgresql/*/pgcm/postmaster.pid';

@@ -43,7 +43,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const rest =
     data === ''
       ? `To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`
-      : `The data of ${name} is still in ${data}.`;
+      : `The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
   stdout.write(`\n${name} no longer belongs to the cluster. ${rest}\n`);
   return 0;
 };

@@ -108,6 +108,13 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   await until('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
 }
 
+/** Empties the list of users that `pgcm proxy` has written, because it has passwords. */
+export async function forgetUsers(system: System): Promise<void> {
+  const path = places.bouncerUsers;
+  if ((await system.read(path)) !== undefined && !(await isSitesOwn(path)))
+    await system.write(path, '', file);
+}
+
 /** Whether this file in PgBouncer's folder exists, and `pgcm proxy` has not written it. */
 async function isSitesOwn(path: string): Promise<boolean> {
   const [found, folder] = [await ifExists(lstat(path)), await lstat(places.bouncer)];

@@ -1,6 +1,8 @@
+import { parseAddress } from '../domain/address.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
+import { listens } from '../util/listens.js';
 import { startBouncer, waitForProxy } from './bouncer.js';
 import { newAuthority } from './certificates.js';
 import { newSecrets, readSecrets, type ClusterSecrets } from './cluster-secrets.js';
@@ -14,7 +16,7 @@ import type { ExternalEtcd } from './external-etcd.js';
 import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';
 import type { Step } from './steps.js';
-import type { System } from './system.js';
+import { shellWord, type System } from './system.js';
 import { KEPT_SETTINGS } from './takeover/certificate.js';
 import type { Existing } from './takeover/inspect.js';
 import type { Examined } from './takeover/obstacles.js';
@@ -106,7 +108,7 @@ export async function initSteps(
 
 /** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
 async function findSecrets(
-  { host, system, externalEtcd }: InitOptions,
+  { host, system, externalEtcd, signal }: InitOptions,
   existing: Existing | undefined,
 ): Promise<ClusterSecrets> {
   const known = await readSecrets(system);
@@ -124,7 +126,8 @@ async function findSecrets(
       return { ...newSecrets(postgres, existing.place), takeover: existing.takeover };
     const dataDirectory = `/var/lib/postgresql/${postgres}/pgcm`;
     if ((await system.read(`${dataDirectory}/PG_VERSION`)) === undefined) {
-      return newSecrets(postgres, { dataDirectory, configFile: '', port: 5432 });
+      await requireFreePort(system, host, signal);
+      return newSecrets(postgres, { dataDirectory, configFile: '', port: PORT });
     }
     throw new PgcmError(
       'refused',
@@ -132,4 +135,17 @@ async function findSecrets(
     );
   }
   throw new PgcmError('refused', `programs are missing on this host. Run: apt install ${missing.join(' ')}`);
+}
+
+const PORT = 5432;
+
+/** Whoever forgets --existing must not end up with half a cluster beside their database. */
+async function requireFreePort(system: System, { name }: Host, signal: AbortSignal): Promise<void> {
+  if (!(await listens(parseAddress('127.0.0.1'), PORT, 2_000, signal))) return;
+  const data = (await system.read(`/var/run/postgresql/.s.PGSQL.${PORT}.lock`))?.split('\n')[1];
+  const advice = `To take over its database, run: pgcm init --existing ${data === undefined ? 'DATA_DIRECTORY' : shellWord(data)}`;
+  throw new PgcmError(
+    'refused',
+    `a server already uses the port ${PORT} on ${name}. ${advice}. To create a new database instead, stop that server for good`,
+  );
 }

@@ -6,6 +6,7 @@ import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { keys } from '../etcd/stores/keys.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed } from './app-names.js';
+import { forgetUsers } from './bouncer.js';
 import { readSecrets } from './cluster-secrets.js';
 import { endGuard } from './debian/guard.js';
 import { reading } from './etcd.js';
@@ -85,6 +86,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     run: async () => {
       const secrets = await readSecrets(system);
       if (secrets !== undefined) await endGuard(system, secrets);
+      if ((await system.read(places.bouncerTemplate)) !== undefined) await forgetUsers(system);
       await system.run('rm', ['-rf', '/etc/pgcm', places.tokens]);
     },
   };

@@ -92,6 +92,7 @@ describe('from plain PostgreSQL to three hosts, and back', () => {
 
   it('the plan names every file that changes, and the takeover keeps a copy and restarts nothing', async (t) => {
     const before = await postmaster();
+    assert.match(await fails('pg01', 'pgcm init'), new RegExp(`run: pgcm init --existing ${data}\\. `));
     const plan = await run(
       'pg01',
       `cd /var/lib/postgresql && pgcm init --existing ${version}/main/ --dry-run`,
@@ -100,6 +101,7 @@ describe('from plain PostgreSQL to three hosts, and back', () => {
     await run('pg01', 'test ! -e /etc/pgcm');
     for (const file of (await run('pg01', `ls ${siteFiles}`)).split('\n'))
       assert.ok(plan.includes(file), file);
+    assert.match(plan, /limit wal_sender_timeout to 5 s \(now: 120 s\)/);
     assert.match(plan, /does not admit them from 10.0.0.1: shut_out\./);
     const said = await run('pg01', `pgcm init --existing ${data}/`);
     t.diagnostic(said);
@@ -171,6 +173,7 @@ describe('from plain PostgreSQL to three hosts, and back', () => {
     );
     await run('pg03', 'pgcm leave');
     await run('pg02', 'pgcm leave');
+    assert.equal(await run('pg02', 'cat /etc/pgbouncer/userlist.txt'), '');
     t.diagnostic(await run('pg01', 'pgcm leave'));
     for (const name of ['pg01', 'pg02', 'pg03'] as const) assert.equal(await runningUnits(name), '');
     assert.equal(await order('pg01'), '4');

@@ -24,6 +24,7 @@ import { bouncerPids, checkEndpoints, checkSlowReader } from './installed-endpoi
 import { releasedPackage } from './released-package.js';
 
 export const onlyInFullRun = 'it builds the package of a release, which needs micromamba and the git history';
+export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
 /** The commit of the release from which the hosts are upgraded. */
 const release = 'ac0a86a83879a7fa2057bd740efd5d238b6edddc';

@@ -38,16 +38,19 @@ export async function describeChanges(system: System, given: Examined, hasOwnEtc
   );
 }
 
+const TIMEOUTS = ['wal_sender_timeout', 'wal_receiver_timeout'];
+
 function settingChanges({ settings }: Existing): readonly string[] {
   const enforced = Object.entries(ENFORCED_SETTINGS).map(([name, value]) =>
     settings[name] === value
       ? `set ${name} = ${value}`
       : `set ${name} = ${value} (now: ${settings[name] ?? ''})`,
   );
-  const managed = OVERRIDDEN.filter((name) => !(name in ENFORCED_SETTINGS));
+  const managed = OVERRIDDEN.filter((name) => !(name in ENFORCED_SETTINGS) && !TIMEOUTS.includes(name));
   const standbys = settings['synchronous_standby_names'] ?? '';
   return [
     ...enforced,
+    ...TIMEOUTS.map((name) => `limit ${name} to 5 s (now: ${Number(settings[name]) / 1_000} s)`),
     `manage ${managed.join(', ')}`,
     ...(standbys === '' ? [] : [`commits stop waiting for your synchronous standbys (now: ${standbys})`]),
     'from its next start on, the data directory has a file standby.signal: only pgcm makes this server a primary',
@@ -83,7 +86,7 @@ function debianChanges(existing: Existing): readonly Change[] {
   const cluster = debianClusterOf(existing.place);
   const tools: Change = [
     "Debian's tools",
-    'make systemctl refuse to stop or restart postgresql. A reload still works',
+    'make systemctl refuse to stop or restart postgresql. `systemctl reload postgresql` still works, but pg_ctlcluster does not',
     ...(cluster === undefined
       ? []
       : [`take the running server out of ${cluster.unit}, so that a package upgrade does not stop it`]),
@@ -103,6 +106,7 @@ async function bouncerChanges(system: System): Promise<readonly string[]> {
     `create ${places.bouncerTemplate} and ${places.bouncerDropIn}`,
     ...(isRunning ? ['restart pgbouncer.service, which disconnects the clients that it has now'] : []),
     `listen on the ports ${all} of all addresses. A client gets in only if pg_hba.conf admits it`,
+    'the read-only endpoint works once a standby has joined',
   ];
 }
 

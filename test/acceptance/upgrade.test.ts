@@ -130,7 +130,7 @@ describe('an upgrade from the released package, host by host, while clients writ
     );
     assert.equal(await sums(host), before);
     const said = await cluster().check(host, 'pgcm update-setup');
-    assert.doesNotMatch(said, /at the next restart/);
+    assert.doesNotMatch(said, /started with tcp_user_timeout/);
     const copies = await cluster().check(host, `sha256sum ${files.replace(/\S+/g, '$&.before-update')}`);
     assert.equal(copies.replaceAll('.before-update', ''), before);
     await checkEndpoints(cluster(), host);

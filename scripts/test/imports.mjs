@@ -5,7 +5,7 @@ import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 /**
  * What each folder of src/ may import, besides itself. domain/ defines interfaces, and imports nothing. The adapters
- * (cluster, etcd, postgres, pgbouncer, grpc) implement these interfaces, and the programs (node, proxy, switchover) use
+ * (cluster, etcd, postgres, pgbouncer, grpc) implement these interfaces, and the programs (member, proxy, switchover) use
  * them. cli/ is not listed: it wires everything together, so it may import any folder.
  */
 const layers = {
@@ -14,14 +14,15 @@ const layers = {
   telemetry: ['domain', 'util'],
   config: ['domain', 'util', 'cluster/registry.js'],
   templates: ['domain', 'util'],
-  cluster: ['domain', 'util'],
+  cluster: ['domain', 'util', 'member/control', 'member/observing'],
   etcd: ['domain', 'util'],
   postgres: ['domain', 'util'],
   pgbouncer: ['domain', 'util', 'templates'],
   grpc: ['domain', 'util'],
   checks: ['domain', 'util'],
   switchover: ['domain', 'util', 'checks'],
-  node: ['domain', 'util', 'pgbouncer/pausing', 'postgres/server', 'postgres/sync'],
+  member: ['domain', 'util', 'operations', 'pgbouncer/pausing', 'postgres/server', 'postgres/sync'],
+  operations: ['domain', 'util'],
   proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
   vip: ['domain', 'util', 'config', 'etcd', 'setup'],
   setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server'],

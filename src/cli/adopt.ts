@@ -1,4 +1,4 @@
-import { adopt, type OwnData } from '../node/adopt/adopt.js';
+import { adopt, type OwnData } from '../member/adopt.js';
 import { viewOf } from '../cluster/native/topology.js';
 import { createDefaultManager } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';

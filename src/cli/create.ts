@@ -1,4 +1,4 @@
-import { createCluster } from '../cluster/native/create.js';
+import { createCluster } from '../member/control/create.js';
 import { hasCode } from '../domain/errors.js';
 import { oneLine } from '../domain/one-line.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';

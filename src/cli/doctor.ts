@@ -1,7 +1,7 @@
 import type { ConfigOf } from '../config/options.js';
 import type { ArchiveQueue, Doctor } from '../domain/checkup.js';
 import type { Milliseconds } from '../domain/time.js';
-import type { MemberPostgres } from '../node/member-postgres.js';
+import type { MemberPostgres } from '../member/api/member-postgres.js';
 import { PostgresDoctor } from '../postgres/checkup/doctor.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { archiveBacklog } from '../postgres/server/archive-backlog.js';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { Removals } from '../cluster/native/removals.js';
+import { Removals } from '../member/control/removals.js';
 import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
 import { parseAddress, type Address } from '../domain/address.js';

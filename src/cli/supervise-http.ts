@@ -9,20 +9,20 @@ import { pauseMetrics } from '../pgbouncer/pausing/metrics.js';
 import type { Service } from '../util/service-group.js';
 import type { Certificates } from '../util/certificates.js';
 import type { Vitals } from '../util/vitals.js';
-import { BouncerWatch } from '../node/bouncer-watch.js';
+import { BouncerWatch } from '../member/observing/bouncer-watch.js';
 import {
   alarmMetric,
   checkupMetrics,
   CheckupWatch,
   type CheckupWatchOptions,
-} from '../node/checkup-watch.js';
-import type { ClusterWatch } from '../node/cluster-watch.js';
-import type { SuperviseDaemon } from '../node/daemon.js';
-import { HistoryWatch } from '../node/history-watch.js';
-import { clusterMetrics, superviseMetrics, type SuperviseMetricsSources } from '../node/metrics.js';
-import { clusterReady, NodeAnswers } from '../node/node-answers.js';
-import type { PostgresMonitor } from '../node/postgres-monitor.js';
-import type { RemoteDaemon } from '../node/remote-daemon.js';
+} from '../member/observing/checkup-watch.js';
+import type { ClusterWatch } from '../member/observing/cluster-watch.js';
+import type { SuperviseDaemon } from '../member/daemon.js';
+import { HistoryWatch } from '../member/observing/history-watch.js';
+import { clusterMetrics, superviseMetrics, type SuperviseMetricsSources } from '../member/metrics.js';
+import { clusterReady, NodeAnswers } from '../member/api/node-answers.js';
+import type { PostgresMonitor } from '../member/observing/postgres-monitor.js';
+import type { RemoteDaemon } from '../member/remote-daemon.js';
 import { lagPage, healthPage } from '../telemetry/pages.js';
 import {
   certificateMetric,

@@ -13,9 +13,9 @@ import { nodeRegistration } from '../etcd/stores/node-registration.js';
 import { nodeApi } from '../grpc/client.js';
 import type { ApiAccess } from '../grpc/access.js';
 import { apiServer } from '../grpc/server.js';
-import { superviseDaemon } from '../node/daemon.js';
-import type { Sql } from '../node/member-postgres.js';
-import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from '../node/remote-daemon.js';
+import { superviseDaemon } from '../member/daemon.js';
+import type { Sql } from '../member/api/member-postgres.js';
+import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from '../member/remote-daemon.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalPostgres } from '../postgres/client/postgres.js';
 import { seenRecord } from '../postgres/sync/seen-record.js';
@@ -100,7 +100,7 @@ interface Opened {
 const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
   [apiTls, etcdTls].filter((one) => one !== undefined);
 
-/** Runs `pgcm supervise` on the same host as PostgreSQL. See src/node/daemon.ts. */
+/** Runs `pgcm supervise` on the same host as PostgreSQL. See src/member/daemon.ts. */
 async function besidePostgres(opened: Opened): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;
@@ -158,7 +158,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
 
 /**
  * Runs `pgcm supervise` in remote mode, in which it monitors the PostgreSQL servers over the network. See
- * src/node/remote-daemon.ts.
+ * src/member/remote-daemon.ts.
  */
 async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;

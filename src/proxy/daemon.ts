@@ -87,7 +87,7 @@ const HOLD_TIMEOUT: Milliseconds = 30_000;
 
 /**
  * When `pgcm supervise` asks for a health check, the proxy waits this long for each PgBouncer. Keep this value below
- * PROXY_TIMEOUT (node/local-bouncers.ts), or `pgcm supervise` may give up before the proxy answers.
+ * PROXY_TIMEOUT (member/api/local-bouncers.ts), or `pgcm supervise` may give up before the proxy answers.
  */
 const HEALTH_TIMEOUT: Milliseconds = 1_500;
 

@@ -9,8 +9,8 @@ import { EtcdProxyRegistry, proxyRegistration } from '../../src/etcd/stores/prox
 import { RouteApplier } from '../../src/proxy/route-applier.js';
 import { untilAborted } from '../../src/util/deadline.js';
 import { runServices, type Service } from '../../src/util/service-group.js';
-import { ClusterWatch } from '../../src/node/cluster-watch.js';
-import { Publisher } from '../../src/node/publisher.js';
+import { ClusterWatch } from '../../src/member/observing/cluster-watch.js';
+import { Publisher } from '../../src/member/publishing/publisher.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';

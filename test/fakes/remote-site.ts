@@ -2,7 +2,7 @@ import { Patroni } from '../../src/cluster/patroni/patroni.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { NodeApi, NodeService } from '../../src/domain/node-api.js';
 import type { SwitchoverReport } from '../../src/domain/switchover.js';
-import { remoteDaemon, type RemoteDaemon } from '../../src/node/remote-daemon.js';
+import { remoteDaemon, type RemoteDaemon } from '../../src/member/remote-daemon.js';
 import type { SwitchoverContext } from '../../src/switchover/context.js';
 import { runWithDeadline, untilAborted, withEither } from '../../src/util/deadline.js';
 import { runServices } from '../../src/util/service-group.js';

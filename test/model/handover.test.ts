@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decisions } from '../../src/cluster/native/decide.js';
+import { decisions } from '../../src/member/control/decide.js';
 import type { Finding } from './explorer.js';
 import { exploreHandover, handoverRules, type Handover, type HandoverRule } from './handover.js';
 

@@ -75,12 +75,12 @@ export const plants: readonly Plant[] = [
         replace: 'if (true)',
       },
       {
-        file: 'dist/src/cluster/native/promotion.js',
+        file: 'dist/src/member/control/promotion.js',
         find: 'if (!record.entitled.has(member)) {',
         replace: 'if (false) {',
       },
       {
-        file: 'dist/src/cluster/native/promotion.js',
+        file: 'dist/src/member/control/promotion.js',
         find: 'timeline ||\n            !record.entitled.has(member)',
         replace: 'timeline',
       },
@@ -125,7 +125,7 @@ export const plants: readonly Plant[] = [
     clusters: ['native'],
     edits: [
       {
-        file: 'dist/src/cluster/native/promotion.js',
+        file: 'dist/src/member/control/promotion.js',
         find: 'const known = await options.seen(signal, request?.handover !== undefined);',
         replace: 'const known = [];',
       },

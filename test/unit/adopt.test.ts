@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { adopt, type AdoptOptions } from '../../src/node/adopt/adopt.js';
+import { adopt, type AdoptOptions } from '../../src/member/adopt.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';

@@ -6,7 +6,7 @@ import {
   checkupMetrics,
   CheckupWatch,
   type CheckupWatchOptions,
-} from '../../src/node/checkup-watch.js';
+} from '../../src/member/observing/checkup-watch.js';
 import { checkupWith, memberReport, slotWith } from '../fakes/checkup.js';
 import { eventually } from '../support/eventually.js';
 

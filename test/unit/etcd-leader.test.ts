@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { EtcdLeader } from '../../src/cluster/native/etcd-leader.js';
+import { EtcdLeader } from '../../src/member/control/etcd-leader.js';
 import { events } from '../../src/domain/events.js';
 import { MemberFailure } from '../../src/etcd/client/failure.js';
 import { moveLeader } from '../../src/etcd/client/leader.js';

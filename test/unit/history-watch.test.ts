@@ -5,7 +5,7 @@ import { events } from '../../src/domain/events.js';
 import type { HistoryFeed, HistoryUpdate } from '../../src/domain/stores.js';
 import { switchoverOutcomes, type SwitchoverReport } from '../../src/domain/switchover.js';
 import { exitStatus } from '../../src/switchover/outcome.js';
-import { HistoryWatch } from '../../src/node/history-watch.js';
+import { HistoryWatch } from '../../src/member/observing/history-watch.js';
 import { reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { FoundLock } from '../../src/domain/stores.js';
-import { Janitor, UNNAMED } from '../../src/node/janitor.js';
+import { Janitor, UNNAMED } from '../../src/member/api/janitor.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { ControlLoop } from '../../src/cluster/native/control-loop.js';
-import type { View } from '../../src/cluster/native/decide.js';
-import type { LocalView, Observer } from '../../src/cluster/native/observer.js';
-import { SharedState } from '../../src/cluster/native/shared.js';
+import { ControlLoop } from '../../src/member/control/control-loop.js';
+import type { View } from '../../src/member/control/decide.js';
+import type { LocalView, Observer } from '../../src/member/observing/observer.js';
+import { SharedState } from '../../src/member/control/shared.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { MoveRequest } from '../../src/domain/coordination.js';
 import { PgcmError } from '../../src/domain/errors.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Peers } from '../../src/cluster/native/peers.js';
-import { SecondOpinion } from '../../src/cluster/native/second-opinion.js';
+import { Peers } from '../../src/member/observing/peers.js';
+import { SecondOpinion } from '../../src/member/observing/second-opinion.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import { sleep } from '../../src/util/deadline.js';

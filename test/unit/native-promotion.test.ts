@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { leaveRecord } from '../../src/cluster/native/leave-record.js';
-import { becomePrimary, type PromotionOptions } from '../../src/cluster/native/promotion.js';
+import { leaveRecord } from '../../src/member/control/leave-record.js';
+import { becomePrimary, type PromotionOptions } from '../../src/member/control/promotion.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { LostWal } from '../../src/domain/server.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
-import { SharedState } from '../../src/cluster/native/shared.js';
+import { SharedState } from '../../src/member/control/shared.js';
 import type { Coordination } from '../../src/domain/coordination.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
 import { memberReport } from '../fakes/checkup.js';

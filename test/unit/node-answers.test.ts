@@ -5,9 +5,9 @@ import type { ClusterView, Topology } from '../../src/domain/cluster.js';
 import type { HealthAnswer } from '../../src/domain/health.js';
 import type { RouteReading } from '../../src/domain/stores.js';
 import { monotonic } from '../../src/util/clock.js';
-import type { BouncerReading } from '../../src/node/bouncer-watch.js';
-import { NodeAnswers } from '../../src/node/node-answers.js';
-import type { ReplicaReading, RoleReading } from '../../src/node/postgres-monitor.js';
+import type { BouncerReading } from '../../src/member/observing/bouncer-watch.js';
+import { NodeAnswers } from '../../src/member/api/node-answers.js';
+import type { ReplicaReading, RoleReading } from '../../src/member/observing/postgres-monitor.js';
 import { healthyTopology, member, viewOf } from '../fakes/manager.js';
 
 const MEGABYTE = 1_048_576;

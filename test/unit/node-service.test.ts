@@ -8,9 +8,9 @@ import type { PostgresInspection, WalSender } from '../../src/domain/inspection.
 import type { Mandate, MandateCheck, OnBehalfOf } from '../../src/domain/mandate.js';
 import type { Postgres } from '../../src/domain/postgres.js';
 import { sleep } from '../../src/util/deadline.js';
-import { LocalBouncers } from '../../src/node/local-bouncers.js';
-import { MandateGate } from '../../src/node/mandate-gate.js';
-import { SuperviseNode } from '../../src/node/node-service.js';
+import { LocalBouncers } from '../../src/member/api/local-bouncers.js';
+import { MandateGate } from '../../src/member/api/mandate-gate.js';
+import { SuperviseNode } from '../../src/member/api/node-service.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager, healthyTopology, member, viewOf } from '../fakes/manager.js';

@@ -6,7 +6,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { RejoinOrder, RejoinOutcome } from '../../src/domain/node-api.js';
 import type { FoundLock } from '../../src/domain/stores.js';
-import { OrphanRejoin } from '../../src/node/orphan-rejoin.js';
+import { OrphanRejoin } from '../../src/member/api/orphan-rejoin.js';
 import { FakeHistory, reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';

@@ -5,7 +5,7 @@ import { events } from '../../src/domain/events.js';
 import type { Probe } from '../../src/domain/node-api.js';
 import type { PostgresInspection } from '../../src/domain/inspection.js';
 import type { Postgres, PostgresState, Replication } from '../../src/domain/postgres.js';
-import { PostgresMonitor } from '../../src/node/postgres-monitor.js';
+import { PostgresMonitor } from '../../src/member/observing/postgres-monitor.js';
 import { FakeLog } from '../fakes/log.js';
 import { inspection } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { ReaderDrain, type ReaderDrainOptions } from '../../src/cluster/native/reader-drain.js';
+import { ReaderDrain, type ReaderDrainOptions } from '../../src/member/control/reader-drain.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import { haveLeft, type Readers } from '../../src/domain/readers.js';

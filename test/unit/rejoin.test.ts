@@ -9,7 +9,7 @@ import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import type { PostgresInspection } from '../../src/domain/inspection.js';
 import type { ControlFile } from '../../src/domain/postgres.js';
 import { whyRejoinIsUnsafe, type Evidence } from '../../src/postgres/server/divergence.js';
-import { Rejoin } from '../../src/node/rejoin.js';
+import { Rejoin } from '../../src/member/api/rejoin.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager, healthyTopology, member } from '../fakes/manager.js';
 import { inspection } from '../fakes/node.js';

@@ -5,7 +5,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { ClusterManager } from '../../src/domain/cluster.js';
 import { nextHealth } from '../../src/domain/replica-health.js';
 import { routeView } from '../../src/domain/route-view.js';
-import { ClusterWatch } from '../../src/node/cluster-watch.js';
+import { ClusterWatch } from '../../src/member/observing/cluster-watch.js';
 import { healthyTopology } from '../fakes/manager.js';
 import { topologyOf } from '../fakes/topologies.js';
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { Postgres } from '../../src/domain/postgres.js';
 import type { ReplicationControl } from '../../src/domain/replication.js';
-import { superviseDaemon } from '../../src/node/daemon.js';
+import { superviseDaemon } from '../../src/member/daemon.js';
 import { runServices } from '../../src/util/service-group.js';
 import { Vitals } from '../../src/util/vitals.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';

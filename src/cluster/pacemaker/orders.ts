@@ -7,10 +7,10 @@ import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep, withEither } from '../../util/deadline.js';
 import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
-import type { Decision, View } from '../native/decide.js';
-import type { DirectedParts, Director } from '../native/director.js';
-import type { LocalView } from '../native/observer.js';
-import { becomePrimary } from '../native/promotion.js';
+import type { Decision, View } from '../../member/control/decide.js';
+import type { DirectedParts, Director } from '../../member/control/director.js';
+import type { LocalView } from '../../member/observing/observer.js';
+import { becomePrimary } from '../../member/control/promotion.js';
 import { answerOf, OCF, type Report } from './answers.js';
 import { decideUnderPacemaker, isDown, repairsOf } from './decisions.js';
 import { serveAgent, type Answer, type Order } from './agent-socket.js';
@@ -50,7 +50,7 @@ export interface OrdersOptions {
 /**
  * Carries out the orders of Pacemaker (start, stop, promote, demote, monitor), which the resource agent passes on.
  * Pacemaker decides when PostgreSQL runs on this node, and which member is promoted. Between two orders, pgcm's control
- * loop (native/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
+ * loop (member/control/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
  */
 export class Orders implements Director {
   readonly #options: OrdersOptions;

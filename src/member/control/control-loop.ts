@@ -1,0 +1,350 @@
+import type { MoveRequest } from '../../domain/coordination.js';
+import type { EntitlementReading, EntitlementStore } from '../../domain/entitlement.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { CopyProgress, Server, Upstream } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/clock.js';
+import { sleep } from '../../util/deadline.js';
+import { LogOnce } from '../../util/log-once.js';
+import { backoffDelay } from '../../util/retry.js';
+import type { Service } from '../../util/service-group.js';
+import { WakeUp } from '../../util/wake-up.js';
+import { decide, type Action, type View } from './decide.js';
+import { Deaths } from './deaths.js';
+import type { Director } from './director.js';
+import type { Handover } from './handover.js';
+import { leaveRecord } from './leave-record.js';
+import type { LocalView, Observer } from '../observing/observer.js';
+import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
+import type { ReaderDrain } from './reader-drain.js';
+import type { SettingsKeeper } from './settings-keeper.js';
+import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
+import { SlotKeeper } from './slot-keeper.js';
+
+export interface ControlLoopOptions {
+  readonly member: string;
+  readonly shared: SharedState;
+  readonly observer: Observer;
+  readonly server: Server;
+  readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
+  readonly store: Pick<EntitlementStore, 'read' | 'write'>;
+  readonly promotion: PromotionOptions;
+  readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
+  readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
+  readonly director?: Director | undefined;
+  /** Called after each check of the cluster's state, and while this member copies data. */
+  readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
+  /**
+   * Tells systemd's watchdog that the loop is alive. Called in each iteration, and every second during a copy or
+   * rewind.
+   */
+  readonly onTurn: () => void;
+  readonly log: Log;
+}
+
+/** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
+const INTERVAL: Milliseconds = 250;
+
+/** How long the loop sleeps if this member and the primary are healthy. */
+const HEALTHY_INTERVAL: Milliseconds = 500;
+
+const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
+
+/** Clients wait for these actions. */
+const URGENT: readonly Action[] = ['promote', 'hand-over'];
+
+/** These actions stop a standby that still works, so its readers can leave first. */
+const PLANNED_STOPS: readonly Action[] = ['restart', 'repair'];
+
+/** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
+const LONG_PROMOTION: Milliseconds = 1_000;
+
+/** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
+const WATCHDOG_INTERVAL: Milliseconds = 1_000;
+
+/**
+ * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
+ * it out. The decision depends only on the current state, so pgcm can be restarted at any time.
+ */
+export class ControlLoop implements Service {
+  readonly name = 'running PostgreSQL';
+  readonly #options: ControlLoopOptions;
+  readonly #wake = new WakeUp();
+  readonly #problems = new LogOnce();
+  readonly #slots: SlotKeeper;
+  readonly #deaths: Deaths;
+  #logged = '';
+  /** Why the last iteration failed. */
+  #problem: string | undefined;
+  #isTimeout = false;
+  /** True if etcd names this member as the primary, or if this member streams from a working primary. */
+  #isHealthy = false;
+  #local: LocalView = {
+    ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
+  };
+  #view: View | undefined;
+  #failures = 0;
+  /**
+   * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
+   * began. `reason` identifies the cause: a switchover by its id, or a failover by the timeline of the old primary.
+   */
+  #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
+
+  constructor(options: ControlLoopOptions) {
+    this.#options = options;
+    this.#slots = new SlotKeeper(options);
+    this.#deaths = new Deaths(options);
+  }
+
+  /** Starts the next iteration immediately. */
+  wake(): void {
+    this.#wake.now();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    // A director restarts the loop for each order. The failure of an earlier order must not fail this one.
+    this.#problem = undefined;
+    try {
+      await this.#run(signal);
+    } finally {
+      await Promise.all([this.#slots.end(), this.#options.settings.end()]);
+    }
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      this.#options.onTurn();
+      if (this.#options.shared.clientsWaitForAnother && this.#options.handover?.due === undefined) {
+        await this.#wake.wait(INTERVAL, signal);
+        continue;
+      }
+      try {
+        const action = await this.#runIteration(signal);
+        if (this.#problems.settle('turn')) this.#failures = 0;
+        [this.#problem, this.#isTimeout] = [undefined, false];
+        if (action === 'wait') {
+          if (this.#options.observer.acceptsQueries) this.#slots.keep();
+          if (this.#local.state === 'standby') this.#prepareForPromotion();
+          await this.#wake.wait(this.#isHealthy ? HEALTHY_INTERVAL : INTERVAL, signal);
+        }
+      } catch (error) {
+        if ((signal as { aborted: boolean }).aborted) return;
+        await this.#onFailure(error, signal);
+      }
+    }
+  }
+
+  #report(local: LocalView, doing: string): void {
+    const failedStart = local.state === 'stopped' ? this.#problem : undefined;
+    this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
+    this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
+  }
+
+  /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
+  #prepareForPromotion(): void {
+    this.#options.server.keepReady();
+    this.#options.promotion.replication.keepReady();
+  }
+
+  /** A handover begins from the last view of a healthy primary, because a new look would make clients wait. */
+  async #look(signal: AbortSignal): ReturnType<Observer['look']> {
+    const { observer, handover } = this.#options;
+    const last = this.#view;
+    this.#view = undefined;
+    if (last?.isConfirmed === true && handover?.due !== undefined) {
+      return { view: { ...last, isHandingOver: true }, local: this.#local };
+    }
+    const found = await observer.look(signal);
+    this.#view = found.view;
+    return found;
+  }
+
+  async #runIteration(signal: AbortSignal): Promise<Action> {
+    const { director, log, shared, settings, readers } = this.#options;
+    const { view, local } = await this.#look(signal);
+    await this.#deaths.note(local.state, signal);
+    const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const advice = local.advice ?? this.#deaths.recent;
+    const cause = action === 'restart' ? `${reason}: ${local.unfit}` : reason;
+    const why = advice === undefined ? cause : `${cause}. ${advice}`;
+    this.#local = local;
+    this.#isHealthy =
+      view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
+    if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why);
+    if (why !== this.#logged) {
+      this.#logged = why;
+      const text = `${action}: ${why}`;
+      const level = local.advice === undefined ? 'info' : 'warn';
+      log[level](events.nativeDecision, { state: local.state, action }, text);
+    }
+    if (action === 'wait') settings.keep(view);
+    const hasReaders = readers?.delaysStop(PLANNED_STOPS.includes(action) && local.state === 'standby');
+    if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
+    if (hasReaders === true && view.primary === 'works') return 'wait';
+    await shared.remembered;
+    await Promise.all([this.#slots.end(), settings.end()]);
+    await this.#carryOut(action, view, local, signal);
+    return action;
+  }
+
+  /**
+   * Whether to postpone this action. While clients wait for a new primary, all but the URGENT actions are postponed,
+   * so that they do not slow down the promotion. The delay is at most MAX_REPAIR_DELAY.
+   */
+  #shouldPostpone(action: Action): boolean {
+    const { shared, member } = this.#options;
+    const [move] = shared.coordination?.moves ?? [];
+    const record = shared.trusted;
+    const successors = [...(record?.entitled.keys() ?? [])].filter(
+      (name) => name !== member && shared.report(name)?.state === 'standby',
+    );
+    // If this member is the primary and its PostgreSQL has stopped, delay the restart so that another member is
+    // promoted first. pgcm always starts PostgreSQL as a read-only standby. Without the delay, clients that are still
+    // routed to this host would connect to this standby, and their writes would fail.
+    const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
+    const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
+    if (reason !== this.#postponed?.reason) {
+      this.#postponed = reason === undefined ? undefined : { reason, since: monotonic() };
+    }
+    return (
+      !URGENT.includes(action) &&
+      this.#postponed !== undefined &&
+      monotonic() - this.#postponed.since < MAX_REPAIR_DELAY
+    );
+  }
+
+  async #carryOut(action: Action, view: View, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, shared, observer, log } = this.#options;
+    const primary = shared.trusted?.primary ?? '';
+    switch (action) {
+      case 'wait':
+        return;
+      case 'start': {
+        const from = shared.source;
+        await server.start(from, signal);
+        observer.stream.follows = from;
+        return;
+      }
+      case 'stop':
+        await server.stop('immediate', signal);
+        return;
+      case 'restart':
+        // The next iteration starts PostgreSQL.
+        await server.stop('fast', signal);
+        return;
+      case 'hand-over':
+        await this.#keepWatchdogAlive(this.#options.handover?.shutDown(signal) ?? Promise.resolve());
+        return;
+      case 'follow': {
+        const from = upstreamOf(shared, primary);
+        await server.follow(from, signal);
+        observer.stream.follows = from;
+        return;
+      }
+      case 'copy':
+        await this.#leaveRecord(signal);
+        await this.#copy(primary, local, signal);
+        return;
+      case 'repair':
+        await this.#repair(primary, local, signal);
+        return;
+      case 'promote': {
+        const request = view.isRequested ? shared.requested : undefined;
+        const promoted = await this.#promote(local, request, signal);
+        const text = `this member is the primary of timeline ${promoted.timeline}`;
+        log.info(events.nativePromoted, { ...promoted }, text);
+      }
+    }
+  }
+
+  /**
+   * Promotes this member. Writes a status report to etcd only if the promotion is slow. Reports are costly, because
+   * each one wakes the control loops of all members.
+   */
+  async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<Promoted> {
+    const { promotion, onReport } = this.#options;
+    const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
+    try {
+      return await becomePrimary(promotion, request, signal, local.state === 'starting');
+    } finally {
+      clearTimeout(report);
+    }
+  }
+
+  /**
+   * Repairs this member's data with pg_rewind, or with a full copy from the primary. Stops PostgreSQL cleanly first, as
+   * pg_rewind requires.
+   */
+  async #repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, shared, observer, director, log } = this.#options;
+    const { difference: why, needsCopy } = observer.stream;
+    const allowed = director?.repairs ?? { rewind: true, copy: true };
+    await this.#leaveRecord(signal);
+    await server.stop('fast', signal);
+    if (needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
+    try {
+      await this.#keepWatchdogAlive(server.rewind(upstreamOf(shared, primary), signal));
+      log.info(
+        events.nativeRepaired,
+        { primary, why },
+        `pg_rewind has repaired the following problem: ${why}`,
+      );
+    } catch (error) {
+      if (!hasCode(error, 'refused') || !allowed.copy) throw error;
+      const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
+      log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
+      await this.#copy(primary, local, signal);
+    }
+  }
+
+  async #copy(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, shared, onReport, log } = this.#options;
+    if (this.#failures === 0) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
+    const onProgress = ({ copied, total }: CopyProgress): void => {
+      const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
+      onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
+    };
+    await this.#keepWatchdogAlive(server.copy(upstreamOf(shared, primary), onProgress, signal));
+    log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
+  }
+
+  /**
+   * Waits for a copy or rewind, which may take hours. Keeps calling `onTurn`, so that the watchdog does not consider
+   * the loop stuck.
+   */
+  async #keepWatchdogAlive(work: Promise<void>): Promise<void> {
+    const timer = setInterval(this.#options.onTurn, WATCHDOG_INTERVAL);
+    try {
+      await work;
+    } finally {
+      clearInterval(timer);
+    }
+  }
+
+  #leaveRecord(signal: AbortSignal): Promise<void> {
+    const { store, member, shared } = this.#options;
+    return leaveRecord(store, member, (reading: EntitlementReading) => shared.see(reading), signal);
+  }
+
+  async #onFailure(error: unknown, signal: AbortSignal): Promise<void> {
+    const text = describeError(error);
+    const delay = backoffDelay(this.#failures, RETRY);
+    this.#failures += 1;
+    this.#problem = text;
+    this.#isTimeout = hasCode(error, 'timed-out');
+    this.#report(this.#local, text);
+    if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
+    // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end
+    // `#wake.wait()` early, and cut the backoff short. So use `sleep()` here.
+    await sleep(delay, signal);
+  }
+}
+
+/** @throws PgcmError `unavailable` if the member is not in the member list in etcd */
+function upstreamOf(shared: SharedState, name: string): Upstream {
+  const found = shared.upstream(name);
+  if (found === undefined) throw new PgcmError('unavailable', `the address of ${name} is not known yet`);
+  return found;
+}

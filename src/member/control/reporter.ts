@@ -1,0 +1,87 @@
+import type { MemberReport } from '../../domain/coordination.js';
+import type { Registration } from '../../domain/stores.js';
+import { UNKNOWN, type LocalView } from '../observing/observer.js';
+import type { ReaderDrain } from './reader-drain.js';
+import type { SecondOpinion } from '../observing/second-opinion.js';
+import type { SharedState } from './shared.js';
+
+export interface ReporterOptions {
+  /** The name of this member. */
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
+  readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
+  /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
+  readonly diskHangs: () => boolean;
+  readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
+  readonly registration: Pick<Registration<MemberReport>, 'set'>;
+}
+
+/** The maximum length of each text in a report, in characters. */
+const MAX_DOING_LENGTH = 1_000;
+
+/** Writes the status report of this member to etcd. */
+export class Reporter {
+  readonly #options: ReporterOptions;
+  /** The latest state reported by the control loop, which manages the local PostgreSQL. */
+  #lastReport: MemberReport | undefined;
+  /** How much WAL this member had when it last lost contact with the primary. */
+  #position = 0n;
+  #missesPrimary = false;
+
+  constructor(options: ReporterOptions) {
+    this.#options = options;
+  }
+
+  /** Reports what the control loop has found, and what it is doing. */
+  report(
+    { state, timeline, streams, position, isKnown, unfit }: LocalView,
+    doing: string,
+    problem?: string,
+  ): void {
+    const { member: name, shared, diskHangs } = this.#options;
+    const hangs = diskHangs() && state === 'primary';
+    this.#notePosition(position);
+    this.#lastReport = {
+      ...{ name, streams, position: this.#position, doing: doing.slice(0, MAX_DOING_LENGTH) },
+      state: hangs ? 'hanging' : isKnown ? state : UNKNOWN,
+      primaryOf: hangs ? 0 : timeline,
+      record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
+      ...{ asks: 0, answers: 0 },
+      ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
+    };
+    this.publish();
+  }
+
+  /**
+   * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
+   * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
+   * and `readers`, see ReaderDrain.
+   */
+  publish(): void {
+    if (this.#lastReport === undefined) return;
+    const { member, shared, opinion, readers, registration } = this.#options;
+    const { question, answer } = opinion;
+    const isPrimary = shared.trusted?.primary === member;
+    registration.set({
+      ...this.#lastReport,
+      ...{ asks: question, answers: isPrimary ? answer : 0 },
+      ...{ readers: readers.state, drain: readers.request },
+    });
+  }
+
+  /**
+   * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
+   * decide which of them is promoted.
+   *
+   * Reports contain this saved position instead of the current one, which keeps changing. Every changed report wakes
+   * the control loop. With the current position, the loop would then change the report again, and never be idle.
+   */
+  #notePosition(position: bigint): void {
+    const { shared, opinion } = this.#options;
+    const record = shared.trusted;
+    const isUp = record !== undefined && shared.report(record.primary)?.primaryOf === record.timeline;
+    const isMissed = !isUp || opinion.isUnanswered;
+    if (isMissed && (!this.#missesPrimary || this.#position === 0n)) this.#position = position;
+    this.#missesPrimary = isMissed;
+  }
+}

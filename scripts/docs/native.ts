@@ -8,11 +8,13 @@ import { replaceGenerated, table } from './markdown.js';
 const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance mode is on',
   record: ([state]) =>
-    state === 'unreadable'
-      ? 'etcd does not answer'
-      : state === 'missing'
-        ? 'this member has never seen an entitlement record'
-        : 'the entitlement record is lost, damaged or too old, or belongs to another cluster',
+    state === 'good'
+      ? 'the entitlement record is in order'
+      : state === 'unreadable'
+        ? 'etcd does not answer'
+        : state === 'missing'
+          ? 'this member has never seen an entitlement record'
+          : 'the entitlement record is lost, damaged or too old, or belongs to another cluster',
   local: (states) => states.map((state) => localTexts[state]).join(' or '),
   isFrozen: () => 'the postmaster has not answered for `hang-timeout`',
   isConfirmed: ([yes]) =>
@@ -27,7 +29,10 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
   isPromotable: ([yes]) => `this member ${yes === true ? 'has all' : 'may lack'} acknowledged commits`,
   needsRestart: () =>
     'it runs with a recovery target or with lower limits than the primary, or pgcm has not started it',
-  isClaimed: () => 'a promotion has begun, and may still succeed',
+  isClaimed: ([yes]) =>
+    yes === true ? 'a promotion has begun, and may still succeed' : 'no promotion has begun',
+  isLeftAlone: () => 'this member is in maintenance',
+  order: ([kind]) => `an operation has the order \`${String(kind)}\` for this member`,
   isHandingOver: () => 'the target of a switchover waits for its shutdown',
   isReserved: () => 'a switchover was requested in the last seconds',
   isRequested: () => 'a switchover to this member is requested',

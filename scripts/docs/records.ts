@@ -7,6 +7,12 @@ import { switchoverReport } from '../../src/etcd/stores/history-store.js';
 import { admission, removal } from '../../src/etcd/stores/host-store.js';
 import { lockHolder } from '../../src/etcd/stores/lock-key.js';
 import { nodeState } from '../../src/etcd/stores/node-registration.js';
+import {
+  clusterSpec,
+  journalEntry,
+  operationRecord,
+  specVersion,
+} from '../../src/etcd/stores/operation-records.js';
 import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
 import { topology } from '../../src/etcd/stores/topology-store.js';
@@ -102,6 +108,33 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target standby reads the key. `pgcm supervise` deletes the key when the switchover ends, or when the switchover loses the failover lock.',
     record: moveRequest,
+  },
+  {
+    title: 'The spec',
+    where: '/pgcm/cluster/spec',
+    about:
+      'The state of a native cluster that the administrator wants. Only an operation writes this key. `pgcm config list --json` prints it.',
+    record: clusterSpec,
+  },
+  {
+    title: 'An operation',
+    where: '/pgcm/cluster/operations/ID',
+    about:
+      'A command such as `pgcm restart` writes this key, and prints its last value with `--json`. The member named in `/pgcm/cluster/runner` updates it after each step. ' +
+      'etcd deletes the key a minute after the end. `pgcm operations --json` prints a list named `operations`.',
+    record: operationRecord,
+  },
+  {
+    title: 'A failover, a repair or a finished operation',
+    where: '/pgcm/journal/events/ID',
+    about: '`pgcm supervise` writes these keys in a native cluster, and keeps the newest 200.',
+    record: journalEntry,
+  },
+  {
+    title: 'A version of the spec',
+    where: '/pgcm/journal/specs/REVISION',
+    about: 'pgcm keeps the newest 50. `pgcm config history --json` prints a list named `versions`.',
+    record: specVersion,
   },
   {
     title: 'The topology',

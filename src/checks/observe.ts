@@ -79,7 +79,7 @@ export interface Facts {
   readonly request: Answer<PauseRequest | undefined>;
   readonly entitlement: Answer<EntitlementReading>;
   /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
-  readonly coordination: Answer<Pick<Coordination, 'reports'>>;
+  readonly coordination: Answer<Pick<Coordination, 'reports' | 'spec' | 'operations'>>;
   /** The number of voting etcd members. */
   readonly voters: Answer<number>;
   /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */

@@ -21,6 +21,7 @@ import {
   type Sources,
   type Timeouts,
 } from './observe.js';
+import { operationNotes } from './operation-notes.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus {
@@ -129,6 +130,7 @@ export async function clusterStatus(
     unknown: unknownIn(facts),
     notes: [
       ...notesAbout(facts),
+      ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
       ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
     ],
     route: routeOf(facts),

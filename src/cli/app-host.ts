@@ -17,6 +17,10 @@ export async function isAppHost(config: Pick<Config, 'api-tls-cert'>): Promise<b
   }
 }
 
+/** Whether this host logs in to etcd as an application host, which may only read the state of the cluster. */
+export const isAppEtcdUser = (config: Pick<Config, 'etcd-tls-cert'>): Promise<boolean> =>
+  isAppHost({ 'api-tls-cert': config['etcd-tls-cert'] });
+
 /**
  * Whether the failover API lets this host move the primary. An administrator may have added an application host to
  * api-operators. A probe changes nothing, but needs the same right. The first node that answers decides.

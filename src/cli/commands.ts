@@ -1,31 +1,9 @@
 import { clusterConfigHelp } from '../cluster/registry.js';
 import type { CommandName, OptionName } from '../config/options.js';
+import { daemon, interrupted, usual, type CommandText } from './command-text.js';
+import { operationStatuses, operationTexts } from './operations/help.js';
 
 export type Topic = CommandName | 'show-config' | 'version';
-
-export interface CommandText {
-  /** One line, for the list of commands. */
-  readonly summary: string;
-  /** Other names for the command. */
-  readonly aliases?: readonly string[];
-  /** The description of the command, one string per paragraph. */
-  readonly about: readonly string[];
-  readonly statuses: readonly (readonly [status: string, meaning: string])[];
-}
-
-const interrupted = ['129, 130, 143', 'interrupted by SIGHUP, SIGINT or SIGTERM'] as const;
-
-const usual = [
-  ['0', 'success'],
-  ['1', 'an unexpected error'],
-  ['2', 'wrong options or an invalid configuration: nothing was started'],
-] as const;
-
-const daemon = [
-  ['0', 'stopped by SIGINT, SIGTERM or SIGHUP'],
-  ['1', 'a component failed, for example because its port is in use'],
-  usual[2],
-] as const;
 
 /** The help texts of all commands. */
 export const commandTexts: Readonly<Record<Topic, CommandText>> = {
@@ -217,10 +195,13 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Requires cluster-manager = "native". After `pgcm maintenance on`, PostgreSQL keeps running on all members, but pgcm ' +
         'no longer starts, stops or promotes it. So you can restart PostgreSQL or change its settings by hand. If the primary ' +
         'fails during that time, there is no new primary until you run `pgcm maintenance off`.',
+      'With a MEMBER, pgcm first moves the primary and the readers away from it, and then leaves only this member ' +
+        'alone. The others still fail over.',
       'Without an argument, the command only prints whether maintenance is on.',
     ],
-    statuses: [...usual, interrupted],
+    statuses: operationStatuses,
   },
+  ...operationTexts,
   adopt: {
     summary: 'replace a lost record of the members that may be promoted',
     about: [
@@ -306,6 +287,17 @@ export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
   remove: 'node',
   maintenance: 'maintenance-mode',
   'cluster-config': 'cluster-tool',
+};
+
+/** The commands that read further arguments themselves, and how the help shows these. */
+export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
+  config: 'ACTION [ARGUMENT...]',
+  member: '[list | set MEMBER NAME=VALUE...]',
+  restart: '[MEMBER...]',
+  rebuild: 'MEMBER',
+  maintenance: '[MEMBER]',
+  operations: '[ID]',
+  cancel: 'ID',
 };
 
 export const topics = Object.keys(commandTexts) as readonly Topic[];

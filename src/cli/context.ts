@@ -15,6 +15,8 @@ export interface CommandContext<C extends CommandName> {
   readonly config: ConfigOf<C>;
   /** The options that were given on the command line. */
   readonly flags?: ReadonlySet<string>;
+  /** The arguments of a command that takes some: see `argumentTexts`. */
+  readonly words?: readonly string[];
   readonly log: Log;
   /**
    * Aborted by the first SIGINT, SIGTERM or SIGHUP. `signal.reason` is then an `Interrupted` object with the exit

@@ -42,7 +42,13 @@ import {
  */
 const POLL_INTERVAL = 2_000;
 
-export const run: Command<'failover'> = (context) => runFailover(context);
+export const run: Command<'failover'> = async (context) => {
+  const { at, 'dry-run': isDryRun } = context.config;
+  if (at === '') return runFailover(context);
+  if (!isDryRun) return (await import('./operations/schedule-switchover.js')).scheduleSwitchover(context);
+  (await import('./operations/time.js')).parseTime(at, new Date());
+  return runFailover(context);
+};
 
 /** @param steps lets tests override the switchover steps, for example to kill a process during one of them */
 export async function runFailover(

@@ -1,6 +1,14 @@
 import { defaultText, wrap } from '../config/describe.js';
 import { declaration, optionNames, type OptionName } from '../config/options.js';
-import { aliasTexts, argumentOptions, commandList, commandTexts, wordsFor, type Topic } from './commands.js';
+import {
+  aliasTexts,
+  argumentOptions,
+  argumentTexts,
+  commandList,
+  commandTexts,
+  wordsFor,
+  type Topic,
+} from './commands.js';
 import { commandGroups, usages } from './usage.js';
 
 const WIDTH = 80;
@@ -57,7 +65,8 @@ const ABOUT_OPTIONS =
 
 function argumentOf(topic: Topic): string {
   const option = argumentOptions[topic];
-  return option === undefined ? '' : ` ${declaration(option).kind.label}`;
+  const parts = [option && declaration(option).kind.label, argumentTexts[topic]];
+  return parts.map((part) => (part === undefined ? '' : ` ${part}`)).join('');
 }
 
 function optionHelp(name: OptionName): readonly string[] {

@@ -12,13 +12,17 @@ import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { memberRegistration } from '../etcd/stores/coordination-store.js';
+import { EtcdJournal } from '../etcd/stores/journal.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
+import { EtcdOperationStore } from '../etcd/stores/operation-store.js';
 import type { NodeApi } from '../domain/node-api.js';
 import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
+import { PostgresConfigurator } from '../postgres/server/configurator.js';
+import { lastOrder, rememberOrder } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
@@ -121,6 +125,14 @@ export async function nativeOptions(
     isolation: config['isolation-timeout'],
     readers: { count: (signal) => countReaders(local, signal), timeout: config['drain-timeout'] },
     strict: config['sync-mode'] === 'strict',
+    operations: {
+      store: new EtcdOperationStore(etcd),
+      journal: new EtcdJournal(etcd),
+      switchover: async (to, flags) =>
+        (await import('./operations/switchover-child.js')).runSwitchover(to, flags),
+      configurator: new PostgresConfigurator(options),
+      memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
+    },
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
   };

@@ -3,7 +3,7 @@ import { declaration, flagNames, isOptionName, type OptionName } from '../config
 import type { Flags } from '../config/sources.js';
 import { didYouMean, suggest } from '../config/suggest.js';
 import { quote } from '../domain/address.js';
-import { argumentOptions, commandList, topicNamed, type Topic } from './commands.js';
+import { argumentOptions, argumentTexts, commandList, topicNamed, type Topic } from './commands.js';
 
 /** A parsed command line. The values of the options are not checked yet. */
 export type Invocation =
@@ -14,6 +14,8 @@ export type Invocation =
       /** Undefined if the command is missing or does not exist. */
       readonly topic: Topic | undefined;
       readonly flags: Flags;
+      /** The arguments that are no option's value. Absent if there are none. */
+      readonly words?: readonly string[];
       /** All mistakes in the command line that were found so far. */
       readonly problems: readonly string[];
     };
@@ -52,12 +54,15 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   const taken = argument !== undefined && value !== undefined && !flags.has(argument);
   if (taken) flags.set(argument, [value]);
   const extra = taken ? words.slice(1) : words;
-  const surplus = extra.map((word) =>
-    secrets.has(word) ? `unexpected argument ${NOT_SHOWN}` : `${quote(word)}: unexpected argument`,
-  );
+  const own = topic !== undefined && topic in argumentTexts ? extra.filter((word) => !secrets.has(word)) : [];
+  const surplus = extra
+    .filter((word) => !own.includes(word))
+    .map((word) =>
+      secrets.has(word) ? `unexpected argument ${NOT_SHOWN}` : `${quote(word)}: unexpected argument`,
+    );
   const found = [...(problem === undefined ? [] : [problem]), ...problems, ...surplus];
   if (topic === 'version' && found.length === 0) return { kind: 'version' };
-  return { kind: 'command', topic, flags, problems: found };
+  return { kind: 'command', topic, flags, problems: found, ...(own.length > 0 && { words: own }) };
 }
 
 const NOT_SHOWN = '(not shown, because it may be part of a password)';
@@ -77,16 +82,9 @@ interface Found {
 }
 
 function commandOf(first: string, rest: readonly string[], secrets: Words['secrets']): Found {
+  if (first === 'config' && rest[0] === 'show') return { topic: 'show-config', extra: rest.slice(1) };
   const topic = topicNamed(first);
   if (topic !== undefined) return { topic, extra: rest };
-  if (first === 'config') {
-    if (rest[0] === 'show') return { topic: 'show-config', extra: rest.slice(1) };
-    return {
-      topic: undefined,
-      extra: [],
-      problem: 'config: the only command that begins with this word is `pgcm config show`',
-    };
-  }
   const list = `; the commands are ${commandWords.join(', ')}`;
   if (secrets.has(first)) {
     return { topic: undefined, extra: [], problem: `unknown command ${NOT_SHOWN}${list}` };

@@ -39,6 +39,13 @@ export const allCommands: Commands = {
   cleanup: () => import('./cleanup.js'),
   create: () => import('./create.js'),
   maintenance: () => import('./maintenance.js'),
+  config: () => import('./config.js'),
+  member: () => import('./member.js'),
+  restart: () => import('./restart.js'),
+  reload: () => import('./reload.js'),
+  rebuild: () => import('./rebuild.js'),
+  operations: () => import('./operations.js'),
+  cancel: () => import('./cancel.js'),
   adopt: () => import('./adopt.js'),
   status: () => import('./status.js'),
   history: () => import('./history.js'),
@@ -79,7 +86,7 @@ export async function run(
 }
 
 async function runCommand(
-  { topic, flags, problems }: Extract<Invocation, { kind: 'command' }>,
+  { topic, flags, problems, words = [] }: Extract<Invocation, { kind: 'command' }>,
   env: Environment,
   streams: Streams,
   signal: AbortSignal,
@@ -104,12 +111,14 @@ async function runCommand(
     env,
     streams,
     signal,
+    words,
     flags: new Set(flags.keys()),
   });
 }
 
 interface Surroundings {
   readonly flags: ReadonlySet<string>;
+  readonly words: readonly string[];
   readonly log: Log;
   readonly env: Environment;
   readonly streams: Streams;
@@ -120,12 +129,13 @@ async function start(
   name: CommandName,
   commands: Commands,
   config: Config,
-  { log, env, streams, signal, flags }: Surroundings,
+  { log, env, streams, signal, flags, words }: Surroundings,
 ): Promise<number> {
   const command = await commands[name]();
   return await command.run({
     config,
     flags,
+    words,
     log,
     signal,
     env: { NOTIFY_SOCKET: env['NOTIFY_SOCKET'], WATCHDOG_USEC: env['WATCHDOG_USEC'] },

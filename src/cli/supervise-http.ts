@@ -123,7 +123,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     metrics: superviseMetricsOf({
       certificates: parts.certificates,
       ...{ version, vitals, etcd, publisher, cluster, postgres, replication, reached, janitor, history },
-      ...{ keeper, answers, mostLag, checkups },
+      ...{ keeper, answers, mostLag, checkups, longestSilence: daemon.longestSilence },
     }),
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,

@@ -4,9 +4,15 @@ import type { Topic } from './commands.js';
 
 /** The commands by task, in the order of `pgcm --help`. */
 export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
-  { task: 'Look at the cluster', topics: ['status', 'history', 'show-uri', 'show-config', 'version'] },
-  { task: 'Operate it', topics: ['failover', 'maintenance', 'vip'] },
-  { task: 'Repair it', topics: ['cleanup', 'adopt'] },
+  {
+    task: 'Look at the cluster',
+    topics: ['status', 'history', 'operations', 'show-uri', 'show-config', 'version'],
+  },
+  {
+    task: 'Operate it',
+    topics: ['failover', 'config', 'restart', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
+  },
+  { task: 'Repair it', topics: ['rebuild', 'cleanup', 'adopt'] },
   {
     task: 'Add, update and remove hosts',
     topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
@@ -39,9 +45,33 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm failover',
       'pgcm failover --to pg03 --terminate-blockers 30s',
     ],
-    options: ['to', 'dry-run', 'terminate-blockers', 'quiet-timeout', 'force', 'json'],
+    options: ['to', 'dry-run', 'at', 'terminate-blockers', 'quiet-timeout', 'force', 'json'],
   },
-  maintenance: { examples: ['pgcm maintenance on', 'pgcm maintenance off'], options: [] },
+  maintenance: {
+    examples: ['pgcm maintenance on', 'pgcm maintenance off', 'pgcm maintenance on pg02'],
+    options: ['dry-run'],
+  },
+  config: {
+    examples: [
+      'pgcm config set work_mem=16MB',
+      'pgcm config set max_connections=300 --restart',
+      "pgcm config set hba='hostssl shop shop 10.0.0.0/24 scram-sha-256'",
+      'pgcm config rollback',
+    ],
+    options: ['restart', 'member', 'dry-run', 'json'],
+  },
+  member: {
+    examples: ['pgcm member', 'pgcm member set pg03 priority=0 zone=east'],
+    options: ['dry-run', 'json'],
+  },
+  restart: {
+    examples: ['pgcm restart --pending --dry-run', 'pgcm restart pg02', 'pgcm restart --at 03:00'],
+    options: ['pending', 'at', 'dry-run', 'terminate-blockers', 'json'],
+  },
+  reload: { examples: ['pgcm reload'], options: ['dry-run', 'json'] },
+  rebuild: { examples: ['pgcm rebuild pg03'], options: ['dry-run', 'json'] },
+  operations: { examples: ['pgcm operations'], options: ['json'] },
+  cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['json'] },
   vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },
   cleanup: { examples: ['pgcm cleanup', 'pgcm cleanup --forget-proxy app1'], options: ['forget-proxy'] },
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },

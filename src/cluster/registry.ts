@@ -4,7 +4,9 @@ import type { Log } from '../domain/log.js';
 import type { ClusterConfig } from './pacemaker/cluster-config.js';
 import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
+import { toolsInstead as pacemakerTools } from './pacemaker/tools-instead.js';
 import type { PatroniConfig } from './patroni/patroni.js';
+import { toolsInstead as patroniTools } from './patroni/tools-instead.js';
 
 export { clusterConfigHelp } from './pacemaker/help.js';
 
@@ -17,6 +19,16 @@ const managers = {
 
 /** The values of the option cluster-manager. */
 export const managerNames = Object.keys(managers) as (keyof typeof managers)[];
+
+/** For a command that needs a native cluster: what to do with this cluster manager. Undefined if the command works. */
+export function toolInstead(
+  name: keyof typeof managers,
+  task: keyof typeof patroniTools,
+): string | undefined {
+  if (name === 'native') return undefined;
+  const tools = { pacemaker: pacemakerTools, patroni: patroniTools }[name];
+  return `this command needs a native cluster, but cluster-manager is "${name}" on this host. ${tools[task]}`;
+}
 
 /** The components that an adapter needs if `pgcm supervise` starts and stops PostgreSQL on this host. */
 export type LocalParts = OwnAgentParts;

@@ -40,6 +40,13 @@ export const commandNames = [
   'cleanup',
   'create',
   'maintenance',
+  'config',
+  'member',
+  'restart',
+  'reload',
+  'rebuild',
+  'operations',
+  'cancel',
   'adopt',
   'status',
   'history',
@@ -118,6 +125,11 @@ function passwordFile<const C extends CommandName>(
 
 const daemons = ['supervise', 'proxy'] as const;
 const native = ['supervise', 'create'] as const;
+/** The commands that request an operation, and those that also only look at operations. */
+const requesting = ['config', 'member', 'restart', 'reload', 'rebuild', 'maintenance'] as const;
+const operating = [...requesting, 'operations', 'cancel'] as const;
+/** The commands that may move the primary. */
+const moving = ['failover', 'config', 'restart', 'maintenance'] as const;
 const api = ['supervise', 'failover', 'cleanup', 'status'] as const;
 
 /** All options of all commands, in the order of help texts and documentation. */
@@ -507,7 +519,7 @@ export const options = {
   'cluster-manager': option({
     kind: choice(...managerNames),
     default: 'pacemaker',
-    commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status'],
+    commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status', ...operating],
     explain:
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
@@ -1009,7 +1021,7 @@ export const options = {
   'quiet-timeout': option({
     kind: duration('allowed'),
     default: 30_000,
-    commands: ['failover'],
+    commands: moving,
     explain:
       'How long to wait for a moment without long transactions before pausing the clients. This wait does not ' +
       'affect clients. pgcm failover gives up if a transaction has been open for longer than this time and ' +
@@ -1116,7 +1128,7 @@ export const options = {
   'dry-run': option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup'],
+    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup', ...requesting],
     explain:
       'Prints what the command would do, but changes nothing. pgcm failover and pgcm adopt also run their ' +
       'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
@@ -1125,16 +1137,44 @@ export const options = {
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'renew'],
+    commands: ['failover', 'renew', ...requesting],
     explain:
       'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
       'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
-      'now, but only if force is given as a flag.',
+      'now, but only if force is given as a flag. The other commands: accepts what the command has refused, if its ' +
+      'message names this option.',
+  }),
+  at: option({
+    kind: text({ empty: 'allowed' }, 'TIME'),
+    default: '',
+    commands: ['failover', 'restart'],
+    explain:
+      'Only in a native cluster: runs the command later, even if the terminal is closed. Examples: 03:00, ' +
+      '"2030-01-31 03:00", +30m. A time without a zone is the local time of this host.',
+  }),
+  pending: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restart'],
+    explain:
+      "Restarts only the members that need it for a changed setting, or for an update of PostgreSQL's package.",
+  }),
+  restart: option({
+    kind: boolean(),
+    default: false,
+    commands: ['config'],
+    explain: 'If a changed setting needs a restart, continues like pgcm restart --pending.',
+  }),
+  member: option({
+    kind: text({ empty: 'allowed' }, 'MEMBER'),
+    default: '',
+    commands: ['config'],
+    explain: 'Sets or unsets a value for this member only. Such a value overrides the one for all members.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),
     default: 0,
-    commands: ['failover'],
+    commands: moving,
     explain:
       'Terminates every transaction on the primary that has been open for longer than this time. Such ' +
       'transactions delay a switchover, because PgBouncer can pause only after they have ended. pgcm logs ' +
@@ -1152,7 +1192,7 @@ export const options = {
   json: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'status', 'history'],
+    commands: ['failover', 'status', 'history', ...operating],
     explain: 'Prints a JSON document on stdout instead of text. docs/records.md describes this document.',
   }),
   'forget-proxy': option({

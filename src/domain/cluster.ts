@@ -4,6 +4,7 @@ import { PgcmError } from './errors.js';
 import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from './inspection.js';
 import type { Probe } from './node-api.js';
+import type { SyncPolicy } from './spec.js';
 import type { Milliseconds } from './time.js';
 
 /** The role of a member, according to the cluster manager (the program that chooses the primary). */
@@ -208,6 +209,11 @@ export interface BuiltInManager {
     stillWanted: (signal: AbortSignal) => Promise<void>,
     signal: AbortSignal,
   ) => Promise<void>;
+
+  readonly syncPolicy?: () => SyncPolicy;
+
+  /** The longest time for which the host of the primary has not answered this member. */
+  readonly longestSilence?: () => Milliseconds;
 
   /** Present if the topology says `handsOver`. */
   readonly handover?: HandoverControl | undefined;

@@ -1,4 +1,6 @@
 import type { Address } from './address.js';
+import type { Answer, Operation } from './operation.js';
+import type { Spec } from './spec.js';
 import type { ReaderState } from './readers.js';
 import type { Milliseconds } from './time.js';
 
@@ -64,6 +66,12 @@ export interface MemberReport {
   readonly readers?: ReaderState | undefined;
   /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */
   readonly drain?: string | undefined;
+  /** Set if PostgreSQL's program was replaced since its start. */
+  readonly isOldProgram?: boolean | undefined;
+  /** Absent in the reports of builds that know no operations. */
+  readonly obeys?: boolean | undefined;
+  /** The answer to this member's current order, once it is carried out. */
+  readonly answer?: Answer | undefined;
 }
 
 /** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */
@@ -88,6 +96,12 @@ export interface Coordination {
   readonly moves: readonly MoveRequest[];
   /** Whether maintenance mode is on: an administrator has suspended all automatic actions. */
   readonly maintenance: boolean;
+  /** Absent until an operation has stored one. */
+  readonly spec?: Spec;
+  /** Absent if there is none. */
+  readonly operations?: readonly Operation[];
+  /** The member that runs the planner of the operations, if any does. */
+  readonly runner?: string;
   /** One message for each key that has a newer format than this build knows. Absent if there is none. */
   readonly newer?: readonly string[];
 }

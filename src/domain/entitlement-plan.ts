@@ -18,6 +18,8 @@ export interface Situation {
   readonly replaceable: readonly string[];
   /** The target of a switchover. If it streams, it is entitled before all others. */
   readonly preferred?: string | undefined;
+  /** Among standbys that could take over, the lowest rank wins. A standby without a rank is never entitled. */
+  readonly rank?: ((name: string) => number | undefined) | undefined;
   /** How many standbys should be entitled. */
   readonly wanted: number;
   /**
@@ -54,12 +56,16 @@ export interface Plan {
 export function planFor(situation: Situation): Plan {
   const { record, self, names, there, candidates, couldTakeOver, replaceable, wanted, strict } = situation;
   const entitled = standbysOf(record, self);
-  const present = entitled.filter((name) => there.has(name));
-  const others = candidates.filter((name) => !entitled.includes(name));
-  const ranked = [
-    ...[...present, ...others].filter((name) => name === situation.preferred),
+  const { rank = () => 0 } = situation;
+  const present = entitled.filter((name) => there.has(name) && rank(name) !== undefined);
+  const others = candidates.filter((name) => !entitled.includes(name) && rank(name) !== undefined);
+  const fit = [
     ...present.filter((name) => !replaceable.includes(name)),
     ...others.filter((name) => couldTakeOver(name)),
+  ];
+  const ranked = [
+    ...[...present, ...others].filter((name) => name === situation.preferred),
+    ...fit.sort((a, b) => (rank(a) ?? 0) - (rank(b) ?? 0)),
     ...present.filter((name) => replaceable.includes(name)),
     ...others.filter((name) => !couldTakeOver(name)),
   ];

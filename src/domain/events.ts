@@ -109,6 +109,10 @@ export const events = {
 
   nativeDecision: 'native.decision',
   nativePromoted: 'native.promoted',
+  operationStep: 'operation.step',
+  operationEnd: 'operation.end',
+  operationError: 'operation.error',
+
   nativeDrain: 'native.drain',
   nativeHandedOver: 'native.handed_over',
   nativeRepaired: 'native.repaired',

@@ -76,6 +76,8 @@ export interface Fitness {
   readonly unfit?: string | undefined;
   /** True if a restart by pgcm removes the reason in `unfit`. */
   readonly needsRestart?: boolean;
+  /** Set if PostgreSQL's program was replaced since its start. */
+  readonly isOldProgram?: true;
   /** Something that an administrator should correct. */
   readonly advice?: string | undefined;
 }
@@ -171,10 +173,16 @@ export interface Server {
    * the barrier from synchronous_standby_names (see `ServerState`). Returns when the new primary has flushed WAL and
    * accepts a new connection. The standby itself need not accept connections.
    * @param shutdown how long to wait for the old primary to shut down, so that its last WAL arrives first
+   * @param lowersLimits restarts the standby first, so that it no longer has the higher limits of the old primary
    * @returns how far the new primary has flushed WAL
    * @throws LostWal if the new timeline begins before the end of the WAL that the standby had received
    */
-  promote(timeline: number, signal: AbortSignal, shutdown?: Milliseconds): Promise<bigint>;
+  promote(
+    timeline: number,
+    signal: AbortSignal,
+    shutdown?: Milliseconds,
+    lowersLimits?: boolean,
+  ): Promise<bigint>;
 
   /**
    * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which

@@ -11,7 +11,10 @@ export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
 
 /** The rights in etcd that each command needs. The etcd role for a command gets exactly these rights. */
 export const etcdRights = {
-  supervise: { readwrite: ['route', 'topology', 'entitlement', 'coordination'], read: ['lock', 'history'] },
+  supervise: {
+    readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
+    read: ['lock', 'history'],
+  },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
   failover: {
     readwrite: ['lock', 'request', 'history'],
@@ -27,7 +30,7 @@ export const etcdRights = {
       ...(['entitlement', 'coordination'] as const),
     ],
   },
-  history: { read: ['history'] },
+  history: { read: ['history', 'journal'] },
   'show-uri': { read: ['route', 'topology'] },
 } as const satisfies Readonly<Record<string, Rights>>;
 
@@ -37,5 +40,8 @@ export const etcdRights = {
  */
 export const appHostRights: Rights = {
   readwrite: ['proxies', 'proxiesSeen'],
-  read: etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),
+  read: [
+    ...etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),
+    'journal',
+  ],
 };

@@ -61,6 +61,7 @@ export interface SuperviseDaemon extends Publishing {
   readonly node: NodeService;
   readonly keeper: PauseManager;
   readonly janitor: Janitor;
+  readonly longestSilence?: (() => Milliseconds) | undefined;
   readonly services: readonly Service[];
 }
 
@@ -111,7 +112,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   manager.builtIn?.onRecord((reading) => replication.see(reading));
   const builtIn = manager.builtIn === undefined ? [] : [manager.builtIn.service];
   const services = [...builtIn, publisher, topologies, monitor, keeper, janitor, orphanRejoin, replication];
-  return { ...publishing, node, keeper, janitor, services };
+  return { ...publishing, node, keeper, janitor, services, longestSilence: manager.builtIn?.longestSilence };
 }
 
 /** Creates the components that detect the primary and publish its address. */
@@ -140,6 +141,7 @@ function publishingParts(
     addressOf: (member) => cluster.known(member),
     couldTakeOver: manager.builtIn?.couldTakeOver,
     standbyHosts: manager.builtIn?.standbyHosts,
+    policy: manager.builtIn?.syncPolicy,
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(
       'managing the standbys',

@@ -18,6 +18,7 @@ export interface SuperviseMetricsSources {
   readonly janitor: Pick<Janitor, 'seen'>;
   readonly history: Pick<HistoryWatch, 'outcomes' | 'last'>;
   readonly replication: Pick<ReplicationManager, 'known' | 'manages' | 'held'>;
+  readonly longestSilence?: (() => Milliseconds) | undefined;
   /** The option `max-replica-lag`. */
   readonly mostLag: number;
 }
@@ -100,8 +101,13 @@ function ofNode({ answers, postgres, mostLag }: SuperviseMetricsSources): readon
   ];
 }
 
-function ofEntitlement({ replication }: SuperviseMetricsSources): readonly Metric[] {
+function ofEntitlement({ replication, longestSilence }: SuperviseMetricsSources): readonly Metric[] {
   return [
+    gauge(
+      'pgcm_primary_longest_silence_seconds',
+      "The longest time for which the primary's host did not answer this member and then came back, since this daemon started. Compare it with silence-timeout. Missing unless pgcm runs PostgreSQL.",
+      () => longestSilence && longestSilence() / 1_000,
+    ),
     gauge(
       'pgcm_entitled_members',
       'Number of members that may be promoted, including the primary. Missing if etcd has no entitlement record.',

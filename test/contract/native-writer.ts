@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { eventually } from '../support/eventually.js';
 import type { NativeMember } from './native-member.js';
@@ -10,19 +11,23 @@ export class Writer {
   readonly #stop = new AbortController();
   readonly #running: Promise<void>;
 
-  /** Creates an empty table, and starts a client that writes to this table. */
-  static async start(primary: NativeMember, members: () => readonly NativeMember[]): Promise<Writer> {
+  /** Creates an empty table, and starts a client that writes to this table. It waits `pause` ms after each row. */
+  static async start(
+    primary: NativeMember,
+    members: () => readonly NativeMember[],
+    pause = 0,
+  ): Promise<Writer> {
     await primary.ask('CREATE TABLE IF NOT EXISTS written (n int PRIMARY KEY)');
     await primary.ask('TRUNCATE written');
-    return new Writer(members);
+    return new Writer(members, pause);
   }
 
-  private constructor(members: () => readonly NativeMember[]) {
+  private constructor(members: () => readonly NativeMember[], pause: number) {
     this.#members = members;
-    this.#running = this.#run();
+    this.#running = this.#run(pause);
   }
 
-  async #run(): Promise<void> {
+  async #run(pause: number): Promise<void> {
     let next = 1;
     while (!this.#hasEnded()) {
       for (const member of this.#members()) {
@@ -32,6 +37,7 @@ export class Writer {
           for (; !this.#hasEnded(); next += 1) {
             await client.query(`INSERT INTO written VALUES (${next})`);
             this.#acknowledged.push(next);
+            if (pause > 0) await delay(pause);
           }
         } catch {
           // The INSERT may have committed despite the error. Use the next number to avoid a duplicate key.

@@ -228,14 +228,15 @@ export function hasDivergedFrom(state: State, id: MemberId, source: MemberId): b
  * promotable members (rule 15). The source for pg_rewind must be a primary whose promotion is confirmed in etcd (rule
  * `9-rewind`).
  */
-export function withdraw(world: World, state: State, id: MemberId): readonly ModelStep[] {
+export function withdraw(world: World, state: State, id: MemberId, isOrdered = false): readonly ModelStep[] {
   const { rules } = world;
   if (memberOf(state, id).lost) return [];
   return state.members.flatMap((_, source) => {
     const isSource = !rules['9-rewind'] || (source === state.record.primary && isConfirmed(state, source));
-    if (!isSource || !hasDivergedFrom(state, id, source)) return [];
+    if (!isSource || !(isOrdered ? source !== id : hasDivergedFrom(state, id, source))) return [];
     const begun = { stage: 'withdrawn', source } as const;
-    const what = `${nameOf(id)}: the agent finds that the data has diverged from ${nameOf(source)}`;
+    const why = isOrdered ? 'has an order to copy the data of' : 'finds that the data has diverged from';
+    const what = `${nameOf(id)}: the agent ${why} ${nameOf(source)}`;
     const isNamed = has(state.record.entitled, id);
     if (!rules['15'] || (!rules['15-always'] && !isNamed)) {
       return [reliable(`${what}, and prepares pg_rewind`, withAgent(state, id, begun))];

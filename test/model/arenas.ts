@@ -186,6 +186,15 @@ export const arenas = {
     liveness: true,
     limits: toTheEnd,
   },
+  'native-orders': {
+    about:
+      'two members without Pacemaker; either may be ordered at any time to restart or to replace its data',
+    bounds: { ...small, faults: { ...noFaults, crash: true, unfenced: true, orders: true } },
+    entitled: [pair],
+    native: true,
+    liveness: true,
+    limits: toTheEnd,
+  },
   'native-moves': {
     about: 'two members without Pacemaker, with switchovers; one of the members can be lost permanently',
     bounds: {

@@ -19,11 +19,17 @@ const noTime =
   'this row only delays a promotion. A delay makes no difference in the model, which has no clock and tries competing promotions in every order';
 const sameAction =
   'without this row, the last row of the table matches and takes the same action. Only the reported reason is less precise';
+const ordered = 'safety and recovery need no order. orders.test.ts shows that no order harms them';
 const streams =
   'in the model, an empty member needs no base backup: it gets all data by streaming from the primary';
 
 const absences: Record<DecisionName, Absence> = {
+  'left-alone': outside,
   maintenance: outside,
+  'ordered-repair': ordered,
+  'ordered-rebuild': ordered,
+  'ordered-restart': ordered,
+  'ordered-restart-alone': ordered,
   vanished: outside,
   foreign: outside,
   remains: 'in the model, the leftover processes of a killed PostgreSQL exit on their own',

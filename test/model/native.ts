@@ -55,8 +55,10 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
       return [stop(state, id, 'to start it again as a standby')];
     case 'hand-over':
       return demote(world, state, id);
+    // A copy leaves the member with the primary's data, as a rewind and streaming do.
     case 'repair':
-      return asksInVain(world, state, id) ? [] : withdraw(world, state, id);
+    case 'rebuild':
+      return asksInVain(world, state, id) ? [] : withdraw(world, state, id, action === 'rebuild');
     case 'promote':
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
     // The model does not need to simulate the three actions below. A simulated standby connects by itself to a primary
@@ -72,6 +74,8 @@ function stop(state: State, id: MemberId, why: string): ModelStep {
   return reliable(`${nameOf(id)}: pgcm stops PostgreSQL ${why}`, goneDown(state, id));
 }
 
+export const ORDERS = ['restart', 'restart-primary', 'rebuild'] as const;
+
 interface Possible {
   readonly view: View;
   readonly isTrue: boolean;
@@ -79,9 +83,10 @@ interface Possible {
 
 /**
  * The views that the member can have of this state. The true views come first. The remaining views have
- * `isTrue: false`, which means that they may never occur. There are two kinds:
+ * `isTrue: false`, which means that they may never occur. There are three kinds:
  * - The member wrongly believes that a working primary is lost.
  * - The member sees a switchover request, either to itself or away from itself.
+ * - The member has an order from an operation.
  */
 function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possible[] {
   const { faults } = bounds;
@@ -98,6 +103,7 @@ function viewsOf({ bounds }: World, state: State, id: MemberId): readonly Possib
           { ...view, isHandingOver: true },
         ]
       : []),
+    ...(faults.orders === true ? ORDERS.map((order) => ({ ...view, order })) : []),
   ]);
   return [
     ...right.map((view) => ({ view, isTrue: true })),

@@ -21,6 +21,8 @@ export interface Faults {
   readonly unfenced: boolean;
   /** The cluster manager may demote the primary. */
   readonly move: boolean;
+  /** An operation may order any member at any time to restart, or to replace its data. */
+  readonly orders?: boolean;
   /** etcd can be restored from a backup of any age. */
   readonly restore: boolean;
   /** How many members can be lost for ever. */

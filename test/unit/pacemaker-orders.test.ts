@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import type { View } from '../../src/member/control/decide.js';
 import type { DirectedParts } from '../../src/member/control/director.js';
-import type { LocalView } from '../../src/member/observing/observer.js';
+import type { LocalView } from '../../src/member/observing/local-view.js';
 import { Orders } from '../../src/cluster/pacemaker/orders.js';
 import { monotonic } from '../../src/util/clock.js';
 import { untilAborted } from '../../src/util/deadline.js';

@@ -1,6 +1,6 @@
-import { BlockList, isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { AccessRule, RemoteLogin } from '../../domain/checkup.js';
+import { matches } from '../../util/access-rules.js';
 import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
 import type { Concern } from './checkups.js';
 
@@ -58,54 +58,13 @@ function loginsAfterMove(
   });
 }
 
-/** Undefined means that the answer depends on something unknown, such as a group, a host name or the use of TLS. */
-type Match = boolean | undefined;
-
 /** Whether these rules are certain to refuse the login. */
 function refuses(rules: readonly AccessRule[], login: RemoteLogin): boolean {
   for (const rule of rules) {
-    const parts = [
-      matchesType(rule),
-      matchesDatabase(rule, login),
-      matchesUser(rule, login),
-      matchesAddress(rule, login),
-    ];
-    if (parts.includes(false)) continue;
+    const match = matches(rule, login);
+    if (match === false) continue;
     if (rule.method !== 'reject') return false;
-    if (!parts.includes(undefined)) return true;
+    if (match === true) return true;
   }
   return true;
-}
-
-function matchesType({ type }: AccessRule): Match {
-  return type === 'local' ? false : type === 'host' || undefined;
-}
-
-function matchesDatabase({ databases }: AccessRule, { user, database }: RemoteLogin): Match {
-  if (database === '') return databases.includes('replication');
-  const own = ['all', database, ...(user === database ? ['sameuser'] : [])];
-  return matchesName(databases, own, /^(samerole|samegroup)$|^\//);
-}
-
-function matchesUser({ users }: AccessRule, { user }: RemoteLogin): Match {
-  return matchesName(users, ['all', user], /^[+/]/);
-}
-
-function matchesName(listed: readonly string[], own: readonly string[], indirect: RegExp): Match {
-  if (listed.some((name) => own.includes(name))) return true;
-  return listed.some((name) => indirect.test(name)) ? undefined : false;
-}
-
-function matchesAddress({ address, netmask }: AccessRule, login: RemoteLogin): Match {
-  if (address === 'all') return true;
-  const version = isIP(address);
-  if (version === 0 || isIP(netmask) !== version || isIP(login.address) === 0) return undefined;
-  if (isIP(login.address) !== version) return false;
-  const family = version === 4 ? 'ipv4' : 'ipv6';
-  const ones = netmask
-    .split(/[.:]/)
-    .map((part) => Number.parseInt(part || '0', version === 4 ? 10 : 16).toString(2));
-  const subnet = new BlockList();
-  subnet.addSubnet(address, ones.join('').replaceAll('0', '').length, family);
-  return subnet.check(login.address, family);
 }

@@ -36,7 +36,12 @@ export function concernsOf(facts: Facts): readonly Concern[] {
       ...fullDisks(checkup?.disks ?? []),
       ...spool(checkup?.spool),
     ];
-    return found.map((concern) => ({ ...concern, subject: node.name }));
+    const restart = reportOf(facts, node.name)?.obeys === true && { wayOut: 'run: pgcm restart --pending' };
+    return found.map((concern) => ({
+      ...concern,
+      ...(concern.kind === 'pending-restart' && restart),
+      subject: node.name,
+    }));
   });
 }
 

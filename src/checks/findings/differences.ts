@@ -1,6 +1,6 @@
 import type { Setting } from '../../domain/checkup.js';
 import type { Finding } from '../../domain/switchover.js';
-import { checkupOf, reportOf, type Facts } from '../observe.js';
+import { checkupOf, reportOf, valueOf, type Facts } from '../observe.js';
 import { notice } from './finding.js';
 
 /** Notices about members that would behave differently as the primary. */
@@ -58,11 +58,13 @@ function differing(
   });
 }
 
-function options({ nodes }: Facts): readonly Finding[] {
+function options({ nodes, coordination }: Facts): readonly Finding[] {
+  const { syncMode, syncStandbys } = valueOf(coordination)?.spec ?? {};
+  const overridden = [...(syncMode ? ['sync-mode'] : []), ...(syncStandbys ? ['sync-standbys'] : [])];
   const members = nodes.map((node) => ({
     member: node.name,
     settings: checkupOf(node)?.options ?? [],
-    uncompared: [],
+    uncompared: overridden,
   }));
   const wayOut =
     "set one value in pgcm's configuration on all members, and run there: systemctl restart pgcm-supervise";
@@ -74,12 +76,13 @@ function options({ nodes }: Facts): readonly Finding[] {
 /** The values of further settings are left out, so that they do not bury other findings. */
 const MOST_SETTINGS = 10;
 
-function settings({ nodes }: Facts): readonly Finding[] {
+function settings({ nodes, coordination }: Facts): readonly Finding[] {
+  const intended = (valueOf(coordination)?.spec?.members ?? []).flatMap((one) => Object.keys(one.settings));
   const members = nodes.flatMap((node) => {
     const server = checkupOf(node)?.server;
     return server === undefined ? [] : [{ member: node.name, ...server }];
   });
-  const all = differing(members, 'the default');
+  const all = differing(members, 'the default').filter(([name]) => !intended.includes(name));
   const texts = all.slice(0, MOST_SETTINGS).map(([name, text]) => `the setting ${name} differs: ${text}`);
   const rest = all.slice(MOST_SETTINGS).map(([name]) => name);
   if (rest.length > 0) texts.push(`these settings differ, too: ${rest.join(', ')}`);

@@ -1,6 +1,7 @@
 import { isSameHost } from '../../domain/address.js';
 import type { Member, Topology } from '../../domain/cluster.js';
 import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
+import { memberIn } from '../../domain/spec.js';
 import type { Finding } from '../../domain/switchover.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
@@ -98,7 +99,8 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
     .map((member) => {
       // Before a handover, pgcm makes the standby that the administrator has named synchronous.
       const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined);
-      const barred = member.barred === undefined ? [] : [{ kind: 'not-a-candidate', text: member.barred }];
+      const why = member.barred ?? barredBySpec(member.name, facts);
+      const barred = why === undefined ? [] : [{ kind: 'not-a-candidate', text: why }];
       const inManager = managerProblems(member, mustBeSync).map((text) => ({
         kind: 'no-sync-standby',
         text,
@@ -114,6 +116,14 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
       };
     })
     .sort((a, b) => a.problems.length - b.problems.length);
+}
+
+function barredBySpec(name: string, { coordination }: Facts): string | undefined {
+  const { priority, maintenance } = memberIn(valueOf(coordination)?.spec, name);
+  if (maintenance) return `this member is in maintenance (to end that: pgcm maintenance off ${name})`;
+  return priority === 0
+    ? `this member has priority 0 (to change that: pgcm member set ${name} priority=50)`
+    : undefined;
 }
 
 /** Why a promotion of this standby would fail, or would leave a primary that accepts no commits. */

@@ -1,4 +1,5 @@
 import { isWell, type ClusterStatus } from '../../checks/status.js';
+import type { JournalEntry } from '../../domain/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
 import type { SwitchoverPlan } from '../../domain/switchover.js';
 import { exitStatus, finding, switchoverReport } from '../../etcd/stores/history-store.js';
@@ -15,6 +16,7 @@ import {
   text,
 } from '../../etcd/stores/json-record.js';
 import { lockHolder } from '../../etcd/stores/lock-key.js';
+import { journalEntry } from '../../etcd/stores/operation-records.js';
 import { pauseRequest } from '../../etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../etcd/stores/proxy-registry.js';
 
@@ -146,11 +148,16 @@ export const history = new JsonRecord(
   object({
     reports: list(switchoverReport.schema, 100, 'The reports, the newest first.'),
     problems: list(text(2_000, ''), 100, 'One message for each report in etcd that could not be read.'),
+    events: list(
+      journalEntry.schema,
+      1_000,
+      'The failovers, repairs and operations, the newest first. Missing if there are none.',
+    ).optional(),
   }),
 );
 
-export function historyJson(listing: HistoryListing): string {
-  return history.serialise(listing);
+export function historyJson(listing: HistoryListing, events: readonly JournalEntry[] = []): string {
+  return history.serialise({ ...listing, events: events.length === 0 ? undefined : events });
 }
 
 /** The output of `pgcm failover --dry-run --json`. */

@@ -1,3 +1,4 @@
+import type { JournalEntry } from '../../domain/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
 import type { Finding, ProxyState, SwitchoverReport } from '../../domain/switchover.js';
 import { isWell, type ClusterStatus } from '../../checks/status.js';
@@ -133,12 +134,36 @@ function lastFailoversText(reports: readonly SwitchoverReport[] | undefined): re
 }
 
 /** The text output of `pgcm history`, newest first. */
-export function historyText({ reports, problems }: HistoryListing): string {
-  if (reports.length + problems.length === 0) return 'There are no reports of failovers.\n';
+export function historyText(
+  { reports, problems }: HistoryListing,
+  entries: readonly JournalEntry[] = [],
+): string {
+  if (reports.length + problems.length + entries.length === 0) return 'There are no reports of failovers.\n';
   const unreadable = problems.map((problem) => [`pgcm could not read this report: ${problem}`]);
-  return [...reports.map(reportLines), ...unreadable]
+  // The reports keep their order, which does not depend on clocks. Each entry goes before the first older report.
+  const placeOf = ({ at }: JournalEntry): number =>
+    reports.findIndex((one) => Date.parse(one.startedAt) < Date.parse(at));
+  const before = (place: number): readonly (readonly string[])[] =>
+    entries.filter((one) => placeOf(one) === place).map(entryLines);
+  return [
+    ...reports.flatMap((report, i) => [...before(i), reportLines(report)]),
+    ...before(-1),
+    ...unreadable,
+  ]
     .map((lines) => `${lines.map(plain).join('\n')}\n`)
     .join('\n');
+}
+
+function entryLines({ at, kind, by, text, elapsed, outcome }: JournalEntry): readonly string[] {
+  const details = [
+    ...(elapsed === undefined ? [] : [`took ${formatSpan(elapsed)}`]),
+    ...(by === '' ? [] : [`asked for by ${by}`]),
+  ];
+  return [
+    outcome === undefined ? `${at}  ${kind}` : `${at}  ${text}: ${outcome.result}`,
+    `  ${outcome?.message ?? text}`,
+    ...(details.length === 0 ? [] : [`  ${details.join('; ')}`]),
+  ];
 }
 
 function reportLines(report: SwitchoverReport): readonly string[] {

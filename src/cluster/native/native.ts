@@ -13,6 +13,9 @@ import type { OldPrimary, Server } from '../../domain/server.js';
 import type { Registration } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { LocalRoles, LoginProbes } from '../../domain/local-role.js';
+import { Chronicle } from '../../member/control/chronicle.js';
+import { Orders, type OrdersOptions } from '../../member/control/orders.js';
+import { OperationRunner, type RunnerOptions } from '../../operations/runner.js';
 import { monotonic } from '../../util/clock.js';
 import { formatDuration } from '../../util/durations.js';
 import { sleep } from '../../util/deadline.js';
@@ -74,6 +77,8 @@ export interface NativeOptions {
   readonly readers: Pick<ReaderDrainOptions, 'count' | 'timeout'>;
   /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
   readonly onTurn: () => void;
+  readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover'> &
+    Pick<OrdersOptions, 'configurator' | 'memory'>;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
@@ -112,6 +117,7 @@ export class Native implements ClusterManager {
   readonly #observer: Observer;
   readonly #handover: Handover;
   readonly #lastKnown: LastKnownKeeper;
+  readonly #orders: Orders | undefined;
   #onPromotion: () => void = () => undefined;
   #onRecord: Parameters<BuiltInManager['onRecord']>[0] = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
@@ -129,6 +135,8 @@ export class Native implements ClusterManager {
       reporter.publish();
       loop.wake();
       readers.wake();
+      orders?.wake();
+      runner?.wake();
       this.#lastKnown.wake();
     };
     this.#shared = new SharedState({
@@ -137,7 +145,17 @@ export class Native implements ClusterManager {
       heardAt: options.heardAt,
     });
     const shared = this.#shared;
-    this.#lastKnown = new LastKnownKeeper({ shared, store: options.lastKnown, log });
+    this.#lastKnown = new LastKnownKeeper({ member, shared, store: options.lastKnown, log });
+    const { operations, coordination, strict } = options;
+    const isOwn = director === undefined;
+    const orders = isOwn
+      ? new Orders({ ...operations, member, shared, log, onAnswer: () => loop.wake() })
+      : undefined;
+    const runner = isOwn
+      ? new OperationRunner({ ...operations, member, shared, coordination, strict, log })
+      : undefined;
+    const chronicle = isOwn ? new Chronicle(operations.journal, log) : undefined;
+    this.#orders = orders;
     const local = options.local(onChange);
     const logins: LoginCheck = new LoginCheck({
       ...{ probes: options.probes, hang: options.hang, onChange },
@@ -172,6 +190,7 @@ export class Native implements ClusterManager {
       ...{ isolation: options.isolation, hang: options.hang, dataDirectory: options.dataDirectory },
       lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
       isHandingOver: () => handover.due !== undefined,
+      order: () => orders?.open?.kind,
       onCompared: onChange,
       fitness: () => settings.fitness,
     }));
@@ -183,7 +202,11 @@ export class Native implements ClusterManager {
       ask: options.ask,
     });
     const promotion: PromotionOptions = {
-      ...{ member, store: record, server, replication, strict: options.strict },
+      ...{ member, store: record, server, replication },
+      get strict() {
+        return shared.syncPolicy.strict ?? strict;
+      },
+      lowersLimits: () => orders?.lowersLimits === true,
       // Ask the members which entitlement record they saw last. Skip the primary if its host is unreachable, because
       // waiting for its answer would delay the promotion.
       seen: (signal, isHandover) =>
@@ -199,7 +222,7 @@ export class Native implements ClusterManager {
     };
     const loop: ControlLoop = new ControlLoop({
       ...{ member, shared, observer, server, settings, store: record, promotion, handover, readers, log },
-      director,
+      ...{ director, orders, chronicle },
       onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
     });
@@ -209,7 +232,7 @@ export class Native implements ClusterManager {
       isMoving: () => (shared.coordination?.moves ?? []).length > 0,
     });
     const reporter = new Reporter({
-      ...{ member, shared, opinion, readers, registration: options.registration },
+      ...{ member, shared, opinion, readers, orders, registration: options.registration },
       diskHangs: () => disk.hangs || logins.hangs,
     });
     const etcdLeader = new EtcdLeader({
@@ -231,6 +254,7 @@ export class Native implements ClusterManager {
       logins,
       readers,
       this.#lastKnown,
+      ...[runner, chronicle].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
@@ -252,6 +276,8 @@ export class Native implements ClusterManager {
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
       standbyHosts: director === undefined ? standbyHosts : undefined,
+      syncPolicy: () => shared.syncPolicy,
+      longestSilence: () => host.longestSilence,
       couldTakeOver: (name) =>
         shared.report(name)?.state === 'standby' && shared.report(name)?.unfit === undefined,
     };
@@ -353,6 +379,7 @@ export class Native implements ClusterManager {
       async (on) => this.#shared.recall(on, await this.#lastKnown.recall(on)),
       signal,
     );
+    await this.#retryUntilDone(async () => this.#orders?.recall(), signal);
     const [failure] = await runServices(services, signal);
     await this.#options.removals.stopIfRemoved(signal);
     if (failure !== undefined) throw failure.error;

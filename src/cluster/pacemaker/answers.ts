@@ -1,5 +1,5 @@
 import type { Entitlement } from '../../domain/entitlement.js';
-import type { LocalView } from '../../member/observing/observer.js';
+import type { LocalView } from '../../member/observing/local-view.js';
 import type { Answer } from './agent-socket.js';
 import { isDown } from './decisions.js';
 

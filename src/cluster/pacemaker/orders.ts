@@ -9,7 +9,7 @@ import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Decision, View } from '../../member/control/decide.js';
 import type { DirectedParts, Director } from '../../member/control/director.js';
-import type { LocalView } from '../../member/observing/observer.js';
+import type { LocalView } from '../../member/observing/local-view.js';
 import { becomePrimary } from '../../member/control/promotion.js';
 import { answerOf, OCF, type Report } from './answers.js';
 import { decideUnderPacemaker, isDown, repairsOf } from './decisions.js';

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { execOk } from '../../util/exec.js';
 import { LogOnce } from '../../util/log-once.js';
-import type { LocalView } from '../../member/observing/observer.js';
+import type { LocalView } from '../../member/observing/local-view.js';
 
 /** Pacemaker promotes the member with the highest score, and never a member with the score -INFINITY. */
 export type Score = number | '-INFINITY';

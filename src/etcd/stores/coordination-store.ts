@@ -20,9 +20,10 @@ import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
 import { readMarker } from './change-marker.js';
 import { RecordReader } from './json-record.js';
-import { keys, movesPrefix } from './keys.js';
+import { keys, movesPrefix, operationKeys } from './keys.js';
 import { lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
+import { clusterSpec, operationRecord } from './operation-records.js';
 import { refuseNewer, whyNewer } from './stored-record.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
@@ -242,6 +243,8 @@ class Reader {
   readonly #members = new RecordReader(listedMember, folder.members, (member) => member.name);
   readonly #reports = new RecordReader(memberReport, folder.reports, (report) => report.name);
   readonly #moves = new RecordReader(moveRequest, folder.moves, (move) => move.id);
+  readonly #spec = new RecordReader(clusterSpec, operationKeys.spec);
+  readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
   readonly #logged = new LogOnce();
 
   constructor(log: Log) {
@@ -249,7 +252,13 @@ class Reader {
   }
 
   read(kvs: readonly KeyValue[]): Coordination {
+    const [spec] = this.#values(this.#spec, operationKeys.spec, kvs);
+    const operations = this.#values(this.#operations, operationKeys.operations, kvs);
+    const runner = kvs.find(({ key }) => key === operationKeys.runner)?.value.toString('utf8');
     const found = {
+      ...(spec && { spec }),
+      ...(operations.length > 0 && { operations }),
+      ...(runner !== undefined && { runner }),
       members: this.#values(this.#members, folder.members, kvs),
       reports: this.#values(this.#reports, folder.reports, kvs),
       moves: this.#values(this.#moves, folder.moves, kvs),

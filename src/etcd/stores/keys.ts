@@ -12,6 +12,15 @@ export const keys = {
   entitlement: '/pgcm/entitlement',
   /** Used only if pgcm itself runs PostgreSQL. */
   coordination: '/pgcm/cluster/',
+  /** The history of failovers, repairs, operations and specs. Used only in a native cluster. */
+  journal: '/pgcm/journal/',
+} as const;
+
+/** These keys lie among those of the members, so that the etcd roles of existing clusters cover them. */
+export const operationKeys = {
+  spec: `${keys.coordination}spec`,
+  operations: `${keys.coordination}operations/`,
+  runner: `${keys.coordination}runner`,
 } as const;
 
 /** The requests to move the primary. Used only if pgcm itself runs PostgreSQL. */

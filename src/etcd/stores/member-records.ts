@@ -5,6 +5,7 @@ import { MEMBER_NAME } from '../../domain/entitlement.js';
 import { readerStates } from '../../domain/readers.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import { count, flag, id, object, openChoice, shorten, sparse, text } from './json-record.js';
+import { settingNames } from './operation-records.js';
 import { StoredRecord } from './stored-record.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
@@ -73,7 +74,26 @@ export const memberReport = new StoredRecord<MemberReport>(
       drain: name(
         'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
       ).optional(),
+      is_old_program: flag(
+        "True if PostgreSQL's program was replaced since its start. Otherwise omitted.",
+      ).optional(),
+      obeys: flag(
+        'Whether the member follows the spec and carries out orders. Earlier builds omit this field.',
+      ).optional(),
+      answer: object({
+        order: id('The id of the order.'),
+        problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
+        pending: settingNames('The settings whose new value needs a restart.'),
+        lowered: settingNames('The limits that are configured lower than the value in use.'),
+        is_old_program: flag("Whether PostgreSQL's program was replaced since its start."),
+        revision: count("The revision of the spec in the member's files."),
+      })
+        .optional()
+        .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
     }),
+    'isOldProgram',
+    'obeys',
+    'answer',
     'readers',
     'drain',
     'build',
@@ -85,12 +105,13 @@ export const memberReport = new StoredRecord<MemberReport>(
 /** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
 export function serialiseReport(report: MemberReport): string {
   for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
-    const { doing, unfit, problem } = report;
+    const { doing, unfit, problem, answer } = report;
     const value = memberReport.stored({
       ...report,
       doing: shorten(doing, max),
       unfit: unfit && shorten(unfit, max),
       problem: problem && shorten(problem, max),
+      answer: answer && { ...answer, problem: shorten(answer.problem, max) },
     });
     if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
   }

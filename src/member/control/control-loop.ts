@@ -11,13 +11,16 @@ import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
 import { WakeUp } from '../../util/wake-up.js';
+import type { Chronicle } from './chronicle.js';
 import { decide, type Action, type View } from './decide.js';
 import { Deaths } from './deaths.js';
 import type { Director } from './director.js';
 import type { Handover } from './handover.js';
 import { leaveRecord } from './leave-record.js';
-import type { LocalView, Observer } from '../observing/observer.js';
-import { becomePrimary, type Promoted, type PromotionOptions } from './promotion.js';
+import type { LocalView } from '../observing/local-view.js';
+import type { Observer } from '../observing/observer.js';
+import type { Orders } from './orders.js';
+import { becomePrimary, type PromotionOptions } from './promotion.js';
 import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from './settings-keeper.js';
 import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
@@ -34,6 +37,8 @@ export interface ControlLoopOptions {
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
   readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
   readonly director?: Director | undefined;
+  readonly orders?: Orders | undefined;
+  readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
   /**
@@ -56,7 +61,7 @@ const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 const URGENT: readonly Action[] = ['promote', 'hand-over'];
 
 /** These actions stop a standby that still works, so its readers can leave first. */
-const PLANNED_STOPS: readonly Action[] = ['restart', 'repair'];
+const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
 
 /** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
@@ -85,6 +90,8 @@ export class ControlLoop implements Service {
     ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
   };
   #view: View | undefined;
+  /** Whether the record has confirmed this primary at some time since it was promoted. */
+  #wasConfirmed = false;
   #failures = 0;
   /**
    * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
@@ -109,8 +116,12 @@ export class ControlLoop implements Service {
     try {
       await this.#run(signal);
     } finally {
-      await Promise.all([this.#slots.end(), this.#options.settings.end()]);
+      await this.#endBackgroundWork();
     }
+  }
+
+  #endBackgroundWork(): Promise<unknown> {
+    return Promise.all([this.#slots.end(), this.#options.settings.end(), this.#options.orders?.end()]);
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -167,9 +178,10 @@ export class ControlLoop implements Service {
     await this.#deaths.note(local.state, signal);
     const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
     const advice = local.advice ?? this.#deaths.recent;
-    const cause = action === 'restart' ? `${reason}: ${local.unfit}` : reason;
+    const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;
     const why = advice === undefined ? cause : `${cause}. ${advice}`;
     this.#local = local;
+    this.#wasConfirmed = view.isConfirmed || (this.#wasConfirmed && local.state === 'primary');
     this.#isHealthy =
       view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
     if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why);
@@ -179,12 +191,15 @@ export class ControlLoop implements Service {
       const level = local.advice === undefined ? 'info' : 'warn';
       log[level](events.nativeDecision, { state: local.state, action }, text);
     }
-    if (action === 'wait') settings.keep(view);
+    if (action === 'wait') {
+      settings.keep(view);
+      this.#options.orders?.keep(view);
+    }
     const hasReaders = readers?.delaysStop(PLANNED_STOPS.includes(action) && local.state === 'standby');
     if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
     if (hasReaders === true && view.primary === 'works') return 'wait';
     await shared.remembered;
-    await Promise.all([this.#slots.end(), settings.end()]);
+    await this.#endBackgroundWork();
     await this.#carryOut(action, view, local, signal);
     return action;
   }
@@ -216,12 +231,13 @@ export class ControlLoop implements Service {
   }
 
   async #carryOut(action: Action, view: View, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, log } = this.#options;
+    const { server, shared, observer, orders } = this.#options;
     const primary = shared.trusted?.primary ?? '';
     switch (action) {
       case 'wait':
         return;
       case 'start': {
+        await orders?.beforeStart(view);
         const from = shared.source;
         await server.start(from, signal);
         observer.stream.follows = from;
@@ -229,10 +245,16 @@ export class ControlLoop implements Service {
       }
       case 'stop':
         await server.stop('immediate', signal);
+        if (view.local === 'primary' && this.#wasConfirmed && !view.isConfirmed) this.#noteReplacement(view);
         return;
       case 'restart':
         // The next iteration starts PostgreSQL.
-        await server.stop('fast', signal);
+        if (view.order === 'restart' || view.order === 'restart-primary') {
+          await orders?.obey(() => server.stop('fast', signal), signal);
+        } else await server.stop('fast', signal);
+        return;
+      case 'rebuild':
+        await this.#rebuild(primary, local, signal);
         return;
       case 'hand-over':
         await this.#keepWatchdogAlive(this.#options.handover?.shutDown(signal) ?? Promise.resolve());
@@ -250,24 +272,65 @@ export class ControlLoop implements Service {
       case 'repair':
         await this.#repair(primary, local, signal);
         return;
-      case 'promote': {
-        const request = view.isRequested ? shared.requested : undefined;
-        const promoted = await this.#promote(local, request, signal);
-        const text = `this member is the primary of timeline ${promoted.timeline}`;
-        log.info(events.nativePromoted, { ...promoted }, text);
-      }
+      case 'promote':
+        await this.#promote(local, view.isRequested ? shared.requested : undefined, signal);
     }
+  }
+
+  /** A primary that still runs when it learns of its successor was only frozen or cut off. */
+  #noteReplacement({ isFrozen }: View): void {
+    const { member, shared, chronicle } = this.#options;
+    const primary = shared.trusted?.primary;
+    if (
+      isFrozen === true ||
+      primary === undefined ||
+      primary === member ||
+      shared.coordination?.moves.length !== 0
+    )
+      return;
+    const text =
+      `PostgreSQL on ${member} kept running while ${primary} replaced it. So the host was only paused or cut off. ` +
+      'If that happens often, raise silence-timeout';
+    chronicle?.note('needless-failover', text);
+  }
+
+  async #rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, orders } = this.#options;
+    const work = async (on: AbortSignal): Promise<void> => {
+      await this.#leaveRecord(on);
+      await server.stop('fast', signal);
+      await this.#copy(primary, { ...local, state: 'stopped', streams: false }, on);
+    };
+    // After any other error, such as the loss of the primary, the copy begins again.
+    await orders?.obey(work, signal).catch((error: unknown) => {
+      if (!hasCode(error, 'refused')) throw error;
+      orders.refuse(error);
+    });
   }
 
   /**
    * Promotes this member. Writes a status report to etcd only if the promotion is slow. Reports are costly, because
    * each one wakes the control loops of all members.
    */
-  async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<Promoted> {
-    const { promotion, onReport } = this.#options;
+  async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<void> {
+    const { member, shared, observer, promotion, chronicle, onReport, log } = this.#options;
+    const [old, loss] = [shared.trusted?.primary, request === undefined ? observer.loss : undefined];
     const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
     try {
-      return await becomePrimary(promotion, request, signal, local.state === 'starting');
+      const promoted = await becomePrimary(promotion, request, signal, local.state === 'starting');
+      log.info(
+        events.nativePromoted,
+        { ...promoted },
+        `this member is the primary of timeline ${promoted.timeline}`,
+      );
+      if (loss === undefined) return;
+      if (old === member) chronicle?.note('promotion', `${member} has started, and is the primary`);
+      else
+        chronicle?.note(
+          'failover',
+          `${member} has replaced ${old ?? ''}: ${loss.why}`,
+          monotonic() - loss.since,
+        );
     } finally {
       clearTimeout(report);
     }
@@ -280,6 +343,7 @@ export class ControlLoop implements Service {
   async #repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy } = observer.stream;
+    const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
@@ -291,6 +355,11 @@ export class ControlLoop implements Service {
         { primary, why },
         `pg_rewind has repaired the following problem: ${why}`,
       );
+      this.#options.chronicle?.note(
+        'repair',
+        `pg_rewind has repaired ${this.#options.member}: ${why}`,
+        monotonic() - began,
+      );
     } catch (error) {
       if (!hasCode(error, 'refused') || !allowed.copy) throw error;
       const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
@@ -300,14 +369,17 @@ export class ControlLoop implements Service {
   }
 
   async #copy(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, onReport, log } = this.#options;
+    const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
+    const began = monotonic();
     if (this.#failures === 0) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
     const onProgress = ({ copied, total }: CopyProgress): void => {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
+      orders?.answerWithoutData();
       onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
     };
     await this.#keepWatchdogAlive(server.copy(upstreamOf(shared, primary), onProgress, signal));
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
+    chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
   }
 
   /**

@@ -1,3 +1,5 @@
+import type { Order } from '../../domain/operation.js';
+
 /** What a member knows about the cluster when it decides what to do next. */
 export interface View {
   /** An administrator has run `pgcm maintenance on`. */
@@ -69,6 +71,10 @@ export interface View {
   readonly isHandingOver?: boolean;
   /** A switchover was requested a moment ago, and its target may still take over. */
   readonly isReserved?: boolean;
+  /** An administrator has run `pgcm maintenance on MEMBER` for this member. */
+  readonly isLeftAlone?: boolean;
+  /** What an operation wants from this member. */
+  readonly order?: Order['kind'] | undefined;
 }
 
 /**
@@ -80,6 +86,7 @@ export interface View {
  * - `copy`: copy the data of the primary.
  * - `repair`: remove this member from the record, stop PostgreSQL, and run pg_rewind. If pg_rewind fails, copy the data
  *   of the primary.
+ * - `rebuild`: remove this member from the record, stop PostgreSQL, and copy the data of the primary.
  * - `follow`: stream from the primary that the record names.
  * - `promote`: claim the next timeline in the record, promote PostgreSQL, and confirm the promotion in the record.
  */
@@ -91,6 +98,7 @@ export type Action =
   | 'hand-over'
   | 'copy'
   | 'repair'
+  | 'rebuild'
   | 'follow'
   | 'promote';
 
@@ -105,6 +113,12 @@ export interface Decision {
 
 /** pgcm takes the action of the first matching row. docs/architecture.md shows this table, and test/model checks it. */
 export const decisions = [
+  {
+    name: 'left-alone',
+    when: { isLeftAlone: true },
+    action: 'wait',
+    why: 'this member is in maintenance. To end this, run: pgcm maintenance off MEMBER',
+  },
   {
     name: 'maintenance',
     when: { maintenance: true },
@@ -142,6 +156,12 @@ export const decisions = [
     why: 'this member does not belong to a cluster yet. To create a cluster: pgcm create',
   },
   {
+    name: 'ordered-repair',
+    when: { order: 'rebuild', record: 'good', primary: 'works', local: ['stopped', 'empty', 'unfinished'] },
+    action: 'rebuild',
+    why: 'an administrator has ordered a new copy of the data',
+  },
+  {
     name: 'stopped',
     when: { local: 'stopped' },
     action: 'start',
@@ -170,6 +190,12 @@ export const decisions = [
     when: { local: 'primary', isConfirmed: true, isHandingOver: true },
     action: 'hand-over',
     why: 'an administrator has requested a switchover to another member',
+  },
+  {
+    name: 'ordered-restart-alone',
+    when: { local: 'primary', isConfirmed: true, order: 'restart-primary', isClaimed: false },
+    action: 'restart',
+    why: 'an administrator has ordered a restart, and no standby can take over',
   },
   {
     name: 'primary',
@@ -231,6 +257,18 @@ export const decisions = [
     when: { isPromotable: true, primary: 'lost' },
     action: 'promote',
     why: 'the primary is lost',
+  },
+  {
+    name: 'ordered-restart',
+    when: { order: 'restart', primary: 'works' },
+    action: 'restart',
+    why: 'an administrator has ordered a restart',
+  },
+  {
+    name: 'ordered-rebuild',
+    when: { order: 'rebuild', primary: 'works' },
+    action: 'rebuild',
+    why: 'an administrator has ordered a new copy of the data',
   },
   {
     name: 'starting',

@@ -3,6 +3,7 @@ import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { LastKnown, LastKnownStore } from '../../domain/last-known.js';
 import type { Log } from '../../domain/log.js';
+import { memberIn } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { LogOnce } from '../../util/log-once.js';
@@ -18,6 +19,7 @@ const SETTLE_TIME: Milliseconds = 1_000;
 
 export interface LastKnownKeeperOptions {
   readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'coordination' | 'upstream' | 'isClaimed'>;
+  readonly member?: string;
   readonly store: LastKnownStore;
   readonly log: Log;
 }
@@ -73,7 +75,8 @@ export class LastKnownKeeper implements Service {
     const { shared } = this.#options;
     const { trusted: record, seen, coordination } = shared;
     if (coordination === undefined || seen === undefined) return undefined;
-    const { maintenance } = coordination;
+    const maintenance =
+      coordination.maintenance || memberIn(coordination.spec, this.#options.member ?? '').maintenance;
     if (record === undefined) {
       // Maintenance mode also applies while the record is lost or outdated.
       const nothing = { system: seen.system, counter: 0, highest: 0, primary: undefined, entitled: [] };

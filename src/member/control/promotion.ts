@@ -31,6 +31,8 @@ export interface PromotionOptions {
   readonly latest: () => EntitlementReading | undefined;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
+  /** See `Server.promote`. */
+  readonly lowersLimits?: () => boolean;
   /** Called after PostgreSQL has been promoted, but before pgcm writes the new primary into the record. */
   readonly onPromoted: () => void;
   /** Called after each write of the record. */
@@ -82,7 +84,7 @@ export async function becomePrimary(
     const { timeline } = claimed;
     let promotedAt = claimedAt;
     try {
-      const position = await server.promote(timeline, signal, handover?.handover);
+      const position = await server.promote(timeline, signal, handover?.handover, options.lowersLimits?.());
       promotedAt = monotonic();
       requirePosition(member, claimed.record, position);
       options.onPromoted();

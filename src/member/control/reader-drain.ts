@@ -2,6 +2,7 @@ import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { haveLeft, type Readers, type ReaderState } from '../../domain/readers.js';
+import { memberIn } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
@@ -122,14 +123,16 @@ export class ReaderDrain implements Service {
     // Clients wait during a move, and every changed report costs them time.
     if (this.#isMoving && !this.#isStopPlanned) return state;
     const isAsked = shared.report(shared.trusted?.primary ?? '')?.drain === member;
-    if (!isAsked && !this.#isStopPlanned) return 'welcome';
-    if (state === 'gone' || (state === 'none' && !this.#isStopPlanned)) return state;
+    const { readers: isOpen, maintenance } = memberIn(shared.coordination?.spec, member);
+    const isClosed = this.#isStopPlanned || !isOpen || maintenance;
+    if (!isAsked && !isClosed) return 'welcome';
+    if (state === 'gone' || (state === 'none' && !isClosed)) return state;
     if (state !== 'leaving') this.#since = monotonic();
     const readers = await this.#count(signal);
     const elapsed = Math.round(monotonic() - this.#since);
     if (state !== 'leaving') {
       // A promotion keeps sessions open, so a reader that comes late is not harmed. The proxies are spared a reload.
-      if (readers.sessions === 0) return this.#isStopPlanned ? 'gone' : 'none';
+      if (readers.sessions === 0) return isClosed ? 'gone' : 'none';
       log.info(
         events.nativeDrain,
         { sessions: readers.sessions },

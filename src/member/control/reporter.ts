@@ -1,6 +1,7 @@
 import type { MemberReport } from '../../domain/coordination.js';
 import type { Registration } from '../../domain/stores.js';
-import { UNKNOWN, type LocalView } from '../observing/observer.js';
+import { UNKNOWN, type LocalView } from '../observing/local-view.js';
+import type { Orders } from './orders.js';
 import type { ReaderDrain } from './reader-drain.js';
 import type { SecondOpinion } from '../observing/second-opinion.js';
 import type { SharedState } from './shared.js';
@@ -13,6 +14,8 @@ export interface ReporterOptions {
   /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
   readonly diskHangs: () => boolean;
   readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
+  /** Undefined if an external cluster manager decides when PostgreSQL runs. */
+  readonly orders?: Pick<Orders, 'answer'> | undefined;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
 
@@ -34,11 +37,11 @@ export class Reporter {
 
   /** Reports what the control loop has found, and what it is doing. */
   report(
-    { state, timeline, streams, position, isKnown, unfit }: LocalView,
+    { state, timeline, streams, position, isKnown, unfit, isOldProgram }: LocalView,
     doing: string,
     problem?: string,
   ): void {
-    const { member: name, shared, diskHangs } = this.#options;
+    const { member: name, shared, diskHangs, orders } = this.#options;
     const hangs = diskHangs() && state === 'primary';
     this.#notePosition(position);
     this.#lastReport = {
@@ -47,6 +50,9 @@ export class Reporter {
       primaryOf: hangs ? 0 : timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       ...{ asks: 0, answers: 0 },
+      ...(isOldProgram === true && { isOldProgram }),
+      // An answer goes out only together with the state that has followed the order.
+      ...(orders && { obeys: true, answer: orders.answer }),
       ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
     };
     this.publish();

@@ -15,7 +15,9 @@ import {
   type SeenRecord,
 } from '../../domain/entitlement.js';
 import type { LastKnown } from '../../domain/last-known.js';
+import { running } from '../../domain/operation.js';
 import type { Upstream } from '../../domain/server.js';
+import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 
@@ -106,7 +108,22 @@ export class SharedState {
   }
 
   get maintenance(): boolean {
-    return (this.#coordination ?? this.#recalled)?.maintenance ?? false;
+    return this.own.maintenance || ((this.#coordination ?? this.#recalled)?.maintenance ?? false);
+  }
+
+  /** What the spec says about this member. */
+  get own(): MemberSpec {
+    return memberIn(this.#coordination?.spec, this.#options.member);
+  }
+
+  /** For this member as the primary. */
+  get syncPolicy(): SyncPolicy {
+    const { spec, operations } = this.#coordination ?? {};
+    return {
+      strict: spec?.syncMode === undefined ? undefined : spec.syncMode === 'strict',
+      wanted: spec?.syncStandbys,
+      rank: (name) => rankOf(spec, name, this.#options.member, running(operations)?.spared ?? ''),
+    };
   }
 
   /** The member from which PostgreSQL should stream when it starts. */

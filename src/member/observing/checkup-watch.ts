@@ -1,5 +1,11 @@
 import { createHash } from 'node:crypto';
-import { whyOutdated, type Checkup, type Doctor, type EtcdAlarms, type Setting } from '../../domain/checkup.js';
+import {
+  whyOutdated,
+  type Checkup,
+  type Doctor,
+  type EtcdAlarms,
+  type Setting,
+} from '../../domain/checkup.js';
 import type { MemberReport } from '../../domain/coordination.js';
 import { gauge, gaugeBy, type Metric } from '../../domain/metrics.js';
 import type { Milliseconds } from '../../domain/time.js';

@@ -51,6 +51,7 @@ export class HostWatch {
   #isQuiet = false;
   /** The start time of the latest connection attempt that got an answer. */
   #heardAt: Milliseconds = 0;
+  #longestSilence: Milliseconds = 0;
 
   /**
    * @param silence - The value of the option `silence-timeout`.
@@ -70,6 +71,15 @@ export class HostWatch {
   /** Whether the host has stopped answering. This is an early warning that `state` may become `silent`. */
   get isQuiet(): boolean {
     return this.#isQuiet;
+  }
+
+  get heardAt(): Milliseconds {
+    return this.#heardAt;
+  }
+
+  /** The longest time between two answers of a watched host. A host that never came back does not count. */
+  get longestSilence(): Milliseconds {
+    return this.#longestSilence;
   }
 
   /** @param target the host to watch, or undefined to stop watching */
@@ -112,6 +122,7 @@ export class HostWatch {
     this.#open.add(socket);
     const heard = (state: HostState): void => {
       if (!this.#open.has(socket)) return;
+      this.#longestSilence = Math.max(this.#longestSilence, monotonic() - this.#heardAt);
       this.#heardAt = Math.max(this.#heardAt, began);
       this.#change(state);
     };

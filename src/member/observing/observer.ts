@@ -1,5 +1,6 @@
 import type { Entitlement } from '../../domain/entitlement.js';
-import type { Fitness, Recovery, Server, ServerState } from '../../domain/server.js';
+import type { Fitness, Server, ServerState } from '../../domain/server.js';
+import { memberIn } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { LocalRole, LocalRoles } from '../../domain/local-role.js';
 import { listens } from '../../util/listens.js';
@@ -7,6 +8,7 @@ import { monotonic } from '../../util/clock.js';
 import { formatDuration } from '../../util/durations.js';
 import type { View } from '../control/decide.js';
 import type { HostWatch } from './host-watch.js';
+import { UNKNOWN, type LocalView } from './local-view.js';
 import type { LoginCheck } from './login-check.js';
 import type { SecondOpinion } from './second-opinion.js';
 import type { SharedState } from '../control/shared.js';
@@ -20,13 +22,15 @@ export interface ObserverOptions {
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
   readonly local: Pick<LocalRoles, 'read'>;
-  readonly host: Pick<HostWatch, 'watch' | 'state'>;
+  readonly host: Pick<HostWatch, 'watch' | 'state'> & { readonly heardAt?: Milliseconds };
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   readonly logins: Pick<LoginCheck, 'isFrozen'>;
   /** Whether at least one promotable standby is not streaming from this member. */
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
   /** Whether this primary should shut down for a switchover now. */
   readonly isHandingOver?: () => boolean;
+  /** The order that this member has yet to carry out. */
+  readonly order?: () => View['order'];
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
   /** The option isolation-timeout. */
@@ -35,33 +39,6 @@ export interface ObserverOptions {
   readonly hang: Milliseconds;
   /** The option postgres-data-dir. It is used only in messages. */
   readonly dataDirectory: string;
-}
-
-/** A member reports this state if its PostgreSQL has not answered since pgcm was started. */
-export const UNKNOWN = 'unknown';
-
-/** The state of this member's PostgreSQL. */
-export interface LocalView {
-  readonly state: View['local'];
-  /** This member's timeline if it is a primary, otherwise 0. */
-  readonly timeline: number;
-  readonly streams: boolean;
-  /** The timeline of the WAL that this standby receives. */
-  readonly received?: number | undefined;
-  /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
-  readonly position: bigint;
-  /**
-   * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet. During that time,
-   * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, pgcm
-   * assumes that PostgreSQL is starting up: `state` is 'starting', and `isKnown` becomes true.
-   */
-  readonly isKnown: boolean;
-  /** What is wrong, and what an administrator can do about it. */
-  readonly advice?: string | undefined;
-  /** Set if PostgreSQL itself says that it is starting. */
-  readonly recovery?: Recovery;
-  /** Why this member could not take over now. */
-  readonly unfit?: string | undefined;
 }
 
 /** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
@@ -111,6 +88,16 @@ export class Observer {
     return this.#answered?.state === 'primary';
   }
 
+  /** Why this member takes the primary for lost, and since when it has had no sign of life. */
+  get loss(): { readonly why: string; readonly since: Milliseconds } {
+    const { shared, host } = this.#options;
+    const since = this.#lostSince ?? monotonic();
+    if (host.state === 'silent')
+      return { why: 'its host did not answer', since: Math.min(since, host.heardAt ?? since) };
+    const { state = 'gone', problem } = shared.report(shared.trusted?.primary ?? '') ?? {};
+    return { why: problem ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`, since };
+  }
+
   constructor(options: ObserverOptions) {
     this.#options = options;
     this.stream = new StreamCheck(options);
@@ -145,10 +132,12 @@ export class Observer {
       isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
       isReserved: shared.isMoveYoung,
       isHandingOver: this.#options.isHandingOver?.() === true,
+      isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
+      order: this.#options.order?.(),
     };
     const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
     const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
-    return { view, local: { ...local, advice, unfit } };
+    return { view, local: { ...local, advice, unfit, ...(fitness.isOldProgram && { isOldProgram: true }) } };
   }
 
   /**
@@ -234,7 +223,7 @@ export class Observer {
       const advice = this.#whyForeign(state.systemIdentifier);
       return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
     }
-    const lost = state.kind === 'empty' ? state.lost : undefined;
+    const lost = state.kind === 'empty' && this.#options.order?.() !== 'rebuild' ? state.lost : undefined;
     // `lost` is set if the data directory is empty but used to hold data. Report 'vanished' only if that data
     // belonged to this cluster. Another cluster's data was probably removed on purpose by an administrator.
     return lost !== undefined && lost.systemIdentifier === this.#system

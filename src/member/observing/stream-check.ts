@@ -5,7 +5,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { ArchiveWait } from '../control/archive-wait.js';
 import type { View } from '../control/decide.js';
-import type { LocalView } from './observer.js';
+import type { LocalView } from './local-view.js';
 import type { SharedState } from '../control/shared.js';
 
 export interface StreamCheckOptions {

@@ -1,12 +1,11 @@
-import { access, chmod, constants, readFile, realpath, stat, writeFile } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { readFile, realpath, stat } from 'node:fs/promises';
 import { geteuid } from 'node:process';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { WITHOUT_LOG } from '../../domain/session-settings.js';
 import { textOf, type Session } from '../client/connection.js';
-import { replaceDurably } from './files.js';
+import { rewrite } from './files.js';
 
 /** A line of a configuration file that makes PostgreSQL ignore every reload. */
 export interface BrokenLine {
@@ -70,17 +69,13 @@ export async function unblockReloads(connection: Session, log: Log): Promise<voi
 
 async function disable({ file, line }: BrokenLine): Promise<void> {
   const path = await realpath(file);
-  const { uid, mode } = await stat(path);
+  const { uid } = await stat(path);
   if (uid !== geteuid?.()) throw new PgcmError('refused', 'the file belongs to another user');
   // latin1 keeps every byte as it is, whatever the encoding of the file.
   const lines = (await readFile(path, 'latin1')).split('\n');
   const changed = lines.map((text, i) => (i === line - 1 && !text.startsWith('#') ? MARK + text : text));
   const content = Buffer.from(changed.join('\n'), 'latin1');
-  // Without the right to replace the file, overwrite it. It only grows, so it is never empty in between.
-  const isReplaceable = await access(dirname(path), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
-  if (!isReplaceable) return writeFile(path, content, { flag: 'r+', flush: true });
-  await replaceDurably(path, content);
-  await chmod(path, mode);
+  await rewrite(path, content);
 }
 
 /** The places, as `line N of FILE`, of the lines that pgcm has disabled and nobody has corrected yet. */

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
-import { readFile, realpath } from 'node:fs/promises';
+import { readFile, readlink, realpath } from 'node:fs/promises';
 import { join } from 'node:path';
 import { geteuid, kill } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
@@ -161,4 +161,11 @@ function attempt<T>(read: () => T): T | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Whether the program of the running postmaster was replaced, as an update of its package does. */
+export async function runsOldProgram(dataDirectory: string): Promise<boolean> {
+  const postmaster = await findPostmaster(dataDirectory);
+  const program = postmaster && (await readlink(`/proc/${postmaster.pid}/exe`).catch(() => undefined));
+  return program?.endsWith(' (deleted)') === true;
 }

@@ -16,6 +16,7 @@ import {
 } from '../client/connection.js';
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
+import { restartWithOwnLimits } from './lower-limits.js';
 import type { ServerOptions } from './options.js';
 import { isAlive, sendSignal } from './processes.js';
 import { promoteByFile } from './promote-file.js';
@@ -78,6 +79,7 @@ export interface Promotion {
   readonly timeline: number;
   /** How long to wait for the shutdown of the old primary. Undefined if it is lost, or has been stopped already. */
   readonly shutdown?: Milliseconds | undefined;
+  readonly lowersLimits?: boolean | undefined;
 }
 
 /**
@@ -86,12 +88,13 @@ export interface Promotion {
  */
 export async function promote(
   options: ServerOptions,
-  { timeline, shutdown }: Promotion,
+  { timeline, shutdown, lowersLimits }: Promotion,
   log: Log,
   signal: AbortSignal,
   spare?: Connection,
 ): Promise<bigint> {
   const { local, dataDirectory } = options;
+  let received = 0n;
   const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
     if (await guardPromotion(options, connection, log, on)) {
       await reserveTimelines(dataDirectory, timeline);
@@ -109,14 +112,16 @@ export async function promote(
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
-      flushed(options, connection, timeline, on),
+      flushed(options, connection, { timeline, received }, on),
       withConnection(local, local.timeout, on, (another) => another.query('SELECT 1')),
       signalFile,
     ]);
     return position;
   };
   try {
-    return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+    if (lowersLimits !== true) return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+    spare?.destroy();
+    received = await restartWithOwnLimits(options, (shutdown ?? 0) + SHUTDOWN_MARGIN, log, signal);
   } catch (error) {
     if (!isStarting(error)) throw error;
   }
@@ -179,10 +184,10 @@ async function waitUntil(
 async function flushed(
   options: ServerOptions,
   connection: Connection,
-  timeline: number,
+  { timeline, received }: { readonly timeline: number; readonly received: bigint },
   signal: AbortSignal,
 ): Promise<bigint> {
-  await checkFork(options, connection, timeline, signal);
+  await checkFork(options, connection, timeline, signal, received);
   await connection.query(FLUSH);
   const [row] = await connection.query(
     `SELECT ${WRITTEN_TIMELINE} AS timeline, pg_current_wal_flush_lsn()::text AS position`,

@@ -52,6 +52,7 @@ export async function guardPromotion(
 /**
  * Checks that the new timeline begins after the last complete record that the standby had received. The standby may
  * have confirmed every one of these records to its primary.
+ * @param earlier how far the standby had received WAL before its last restart, if that is known
  * @throws LostWal
  */
 export async function checkFork(
@@ -59,13 +60,14 @@ export async function checkFork(
   connection: Connection,
   timeline: number,
   signal: AbortSignal,
+  earlier = 0n,
 ): Promise<void> {
   const { member, dataDirectory, binDir, local } = options;
   // Both functions keep their last value after a promotion.
   const [row] = await connection.query(
     'SELECT pg_last_wal_receive_lsn()::text AS received, pg_last_wal_replay_lsn()::text AS replayed',
   );
-  const received = parsePosition(textOf(row?.['received'])) ?? 0n;
+  const received = earlier || (parsePosition(textOf(row?.['received'])) ?? 0n);
   if (received <= (parsePosition(textOf(row?.['replayed'])) ?? 0n)) return;
   const fork = (await readLocalHistory(dataDirectory, timeline, local.timeout, signal))?.at(-1);
   if (fork === undefined || received <= fork.position) return;

@@ -30,7 +30,7 @@ import { follow } from './follow.js';
 import { capWalTimeouts, keepSettings } from './keep-settings.js';
 import { LocalOldPrimary } from './old-primary.js';
 import type { ServerOptions } from './options.js';
-import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './processes.js';
+import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses, runsOldProgram } from './processes.js';
 import { promote } from './promote.js';
 import { hasWal, RecoveryWatch } from './recovery.js';
 import { start } from './start.js';
@@ -158,10 +158,11 @@ export class PostgresServer implements Server {
     );
   }
 
-  fitness(signal: AbortSignal): Promise<Fitness> {
-    return this.#check(signal, (connection, isGuarded) =>
+  async fitness(signal: AbortSignal): Promise<Fitness> {
+    const found = await this.#check(signal, (connection, isGuarded) =>
       readFitness(this.#options, connection, isGuarded, signal),
     );
+    return (await runsOldProgram(this.#options.dataDirectory)) ? { ...found, isOldProgram: true } : found;
   }
 
   async #check<T>(
@@ -238,9 +239,14 @@ export class PostgresServer implements Server {
     this.#spare.keep();
   }
 
-  async promote(timeline: number, signal: AbortSignal, shutdown?: Milliseconds): Promise<bigint> {
+  async promote(
+    timeline: number,
+    signal: AbortSignal,
+    shutdown?: Milliseconds,
+    lowersLimits?: boolean,
+  ): Promise<bigint> {
     const position = await this.archive.during(() =>
-      promote(this.#options, { timeline, shutdown }, this.#log, signal, this.#spare.take()),
+      promote(this.#options, { timeline, shutdown, lowersLimits }, this.#log, signal, this.#spare.take()),
     );
     this.#finishing.abort();
     this.#finishing = new AbortController();

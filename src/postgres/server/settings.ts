@@ -61,9 +61,12 @@ export async function makeStandby(
  * kept: see decodeExactly().
  */
 export async function readSettings(data: string): Promise<Settings> {
-  const lines = (await readAutoConf(data)).text.split('\n');
+  return settingsIn((await readAutoConf(data)).text);
+}
+
+export function settingsIn(text: string): Settings {
   return Object.fromEntries(
-    lines.flatMap((line) => {
+    text.split('\n').flatMap((line) => {
       const [, name, quoted = '', plain] = SETTING.exec(line) ?? [];
       return name === undefined ? [] : [[name.toLowerCase(), plain ?? unescaped(quoted)]];
     }),

@@ -23,10 +23,11 @@ export const RECOVERY_TARGETS = [
  * The settings with which a standby starts wherever a primary would start. They go on the command line, where they
  * last for one run of PostgreSQL. In postgresql.auto.conf, they would get into base backups, and override the settings
  * of whoever restores one.
+ * @param control without it, the limits stay as they are configured
  */
 export async function startSettings(
   options: ServerOptions,
-  { limits }: DataControlFile,
+  control: DataControlFile | undefined,
   signal: AbortSignal,
 ): Promise<Settings> {
   const configured = (name: string): Promise<string | undefined> => configuredValue(options, name, signal);
@@ -36,10 +37,10 @@ export async function startSettings(
     ...LIMIT_NAMES.map(configured),
   ]);
   // A standby refuses to start with a lower limit than the primary that wrote its WAL.
-  const raised = LIMIT_NAMES.filter((name, i) => Number(values[i]) < limits[name]);
+  const raised = LIMIT_NAMES.filter((name, i) => Number(values[i]) < (control?.limits[name] ?? 0));
   return {
     ...Object.fromEntries(RECOVERY_TARGETS.map((name) => [name, ''])),
-    ...Object.fromEntries(raised.map((name) => [name, String(limits[name])])),
+    ...Object.fromEntries(raised.map((name) => [name, String(control?.limits[name])])),
     ...(level === 'minimal' ? { wal_level: 'replica' } : {}),
     // Only pgcm may promote a member, and it needs ALTER SYSTEM to let commits continue afterwards.
     ...(version < 16 ? { promote_trigger_file: '' } : {}),

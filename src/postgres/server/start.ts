@@ -47,15 +47,8 @@ export async function start(
   log: Log,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { dataDirectory } = options;
-  // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
-  // pg_rewind could still change the data.
-  await killProcesses(dataDirectory, KILL_LIMIT, signal);
-  await checkFolder(options);
-  await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
-  await prepareWal(options, log, signal);
-  await makeStandby(options, from);
-  const { binDir, local } = options;
+  await prepare(options, from, log, signal);
+  const { dataDirectory, binDir, local } = options;
   const settingsNow = async (): Promise<Settings> =>
     startSettings(
       options,
@@ -72,6 +65,32 @@ export async function start(
       settings = next;
     }
   }
+}
+
+/** Starts a standby that accepts no connections and follows nobody. Returns when it can be promoted. */
+export async function startForPromotion(
+  options: ServerOptions,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
+  await prepare(options, undefined, log, signal);
+  await run(options, { ...(await startSettings(options, undefined, signal)), hot_standby: 'off' }, signal);
+}
+
+async function prepare(
+  options: ServerOptions,
+  from: Upstream | undefined,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
+  const { dataDirectory } = options;
+  // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
+  // pg_rewind could still change the data.
+  await killProcesses(dataDirectory, KILL_LIMIT, signal);
+  await checkFolder(options);
+  await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
+  await prepareWal(options, log, signal);
+  await makeStandby(options, from);
 }
 
 /** @returns whether PostgreSQL already accepts connections */
@@ -178,9 +197,9 @@ async function untilReady(
   return true;
 }
 
-/** The postmaster writes its state to the eighth line of postmaster.pid. */
+/** The postmaster writes its state to the eighth line of postmaster.pid. It is `standby` if hot_standby is off. */
 async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boolean> {
   const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
   const lines = text.split('\n').map((line) => line.trim());
-  return lines[0] === String(pid) && lines[7] === 'ready';
+  return lines[0] === String(pid) && (lines[7] === 'ready' || lines[7] === 'standby');
 }

@@ -47,6 +47,11 @@ export async function isNew(options: Place, systemIdentifier: string): Promise<b
   return (await read(options, 'new')) === systemIdentifier;
 }
 
+/** The id of the last order that has restarted or rebuilt this member. */
+export const lastOrder = (options: Place): Promise<string | undefined> => read(options, 'order');
+
+export const rememberOrder = (options: Place, id: string): Promise<void> => write(options, 'order', id);
+
 /** Remembers a postmaster that pgcm has started. */
 export async function rememberPostmaster(options: Place, postmaster: DataProcess): Promise<void> {
   await write(options, 'postmaster', await identityOf(postmaster));

@@ -18,6 +18,7 @@ import type {
   Walsender,
 } from '../../domain/replication.js';
 import type { Revision } from '../../domain/route.js';
+import type { SyncPolicy } from '../../domain/spec.js';
 import { barrierAround, listOf } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
@@ -56,6 +57,8 @@ export interface EntitlementUpdaterOptions {
   readonly wanted: number;
   /** If true, commits block while no standby is eligible for promotion. */
   readonly strict: boolean;
+  /** Overrides `wanted` and `strict`. */
+  readonly policy?: (() => SyncPolicy) | undefined;
   readonly log: ReplicationLog;
   /** Called after pgcm has written the entitlement record to etcd. */
   readonly onWritten: (reading: EntitlementReading & { readonly kind: 'record' }) => void;
@@ -109,8 +112,8 @@ export class EntitlementUpdater {
     const { log } = this.#options;
     const look = await this.#session.look(signal);
     const ended = await this.#endSilent(look, signal);
-    const { self, strict, matched } = this.#options;
-    if (look.names === namesFor(new Set(standbysOf(own.record, self)), strict))
+    const { self, matched } = this.#options;
+    if (look.names === namesFor(new Set(standbysOf(own.record, self)), this.#isStrict))
       matched.revision = own.revision;
     if (this.#plan(own, look).kind === 'keep') {
       log.recovered();
@@ -156,7 +159,8 @@ export class EntitlementUpdater {
   }
 
   #plan({ record }: ReadRecord, look: ReplicationSnapshot): Plan {
-    const { self, standbys, wanted, strict, couldTakeOver = () => true } = this.#options;
+    const { self, standbys, couldTakeOver = () => true } = this.#options;
+    const { wanted = this.#options.wanted, rank } = this.#options.policy?.() ?? {};
     const now = monotonic();
     const entitled = standbysOf(record, self);
     return planFor({
@@ -171,9 +175,12 @@ export class EntitlementUpdater {
       couldTakeOver,
       preferred: this.#options.preferred(),
       candidates: standbys.candidates(look, now),
-      wanted,
-      strict,
+      ...{ wanted, rank, strict: this.#isStrict },
     });
+  }
+
+  get #isStrict(): boolean {
+    return this.#options.policy?.().strict ?? this.#options.strict;
   }
 
   /**
@@ -250,7 +257,7 @@ export class EntitlementUpdater {
       if (!canRestore) throw error;
     });
     const { names, walsenders } = await this.#session.look(signal);
-    const wanted = namesFor(standbys, this.#options.strict);
+    const wanted = namesFor(standbys, this.#isStrict);
     if (names === wanted) return;
     if (standbys.size > 0) {
       // Set the barrier first, and then the new list of names. Each walsender remembers the position of its standby in
@@ -289,7 +296,7 @@ export class EntitlementUpdater {
   }
 
   async #setList(standbys: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
-    await this.#session.setNames(namesFor(standbys, this.#options.strict), signal);
+    await this.#session.setNames(namesFor(standbys, this.#isStrict), signal);
     if (standbys.size > 0) await releaseWaitingCommits(this.#session, standbys, signal);
   }
 

@@ -42,6 +42,7 @@ export interface ReplicationManagerOptions {
   readonly wanted: number;
   /** Whether the option `sync-mode` is `strict`. */
   readonly strict: boolean;
+  readonly policy?: EntitlementUpdaterOptions['policy'];
   readonly log: Log;
   readonly onTurn?: () => void;
   /** Called when the entitlement record first confirms this node as the primary of a timeline. */

@@ -1,3 +1,4 @@
+import { END_OF_OWN_RULES } from '../../domain/spec.js';
 import type { Takeover } from '../cluster-secrets.js';
 import { places } from '../places.js';
 
@@ -22,7 +23,7 @@ export function withoutInclude(text: string, newline: string): string {
 }
 
 const FIRST = '# Added by pgcm, for its own roles only. Put your rules below these lines.';
-const LAST = '# End of the lines that pgcm has added.';
+const LAST = END_OF_OWN_RULES;
 
 /**
  * These rules come first, so that no rule of the site refuses a host of the cluster, in whichever subnet it is. The last

@@ -1,0 +1,23 @@
+import type { Coordination } from '../domain/coordination.js';
+import { unfinished } from '../domain/operation.js';
+
+/** What `pgcm status` says about operations, the spec and updates of PostgreSQL. */
+export function operationNotes({
+  reports,
+  spec,
+  operations,
+}: Pick<Coordination, 'reports' | 'spec' | 'operations'>): readonly string[] {
+  const old = reports.filter(({ isOldProgram }) => isOldProgram).map(({ name }) => name);
+  const update = `PostgreSQL was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
+  return [
+    ...unfinished(operations).map(({ id, summary, by, phase, at }) =>
+      phase === '' && at !== undefined
+        ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
+        : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`,
+    ),
+    ...(spec?.members ?? [])
+      .filter(({ maintenance }) => maintenance)
+      .map(({ name }) => `${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`),
+    ...(old.length === 0 || reports.some(({ obeys }) => obeys === undefined) ? [] : [update]),
+  ];
+}

@@ -1,0 +1,154 @@
+import { readTomlFile } from '../config/files.js';
+import { PgcmError } from '../domain/errors.js';
+import type { SpecVersion } from '../domain/operation.js';
+import { describeChanges } from '../domain/spec-changes.js';
+import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../domain/spec.js';
+import { EtcdJournal } from '../etcd/stores/journal.js';
+import { clusterSpec, specVersion } from '../etcd/stores/operation-records.js';
+import type { Command, CommandContext } from './context.js';
+import { withEdited } from './operations/editor.js';
+import { propose } from './operations/propose.js';
+import { flagsOf, requireMembers, requireWords, withCluster, type Opened } from './operations/request.js';
+import { assignment, withoutRule, withSetting } from './operations/spec-edits.js';
+import { specFrom, specText } from './operations/spec-text.js';
+import { switchoverFlags } from './operations/switchover-flags.js';
+import { localTime } from './operations/time.js';
+
+interface Given extends Opened {
+  readonly context: CommandContext<'config'>;
+  readonly words: readonly string[];
+  readonly spec: Spec;
+}
+
+const actions: Readonly<Record<string, ((given: Given) => Promise<number>) | undefined>> = {
+  ...{ list, set, unset, edit, history, rollback },
+};
+
+export const run: Command<'config'> = async (context) => {
+  const [name = '', ...words] = context.words ?? [];
+  const action = Object.hasOwn(actions, name) ? actions[name] : undefined;
+  if (action === undefined) {
+    throw new PgcmError(
+      'usage',
+      `usage: pgcm config ${Object.keys(actions).join('|')}|show. See: pgcm config --help`,
+    );
+  }
+  const { member } = context.config;
+  if (member !== '' && action !== set && action !== unset) {
+    throw new PgcmError('usage', '--member belongs to pgcm config set and pgcm config unset');
+  }
+  return withCluster(context, 'settings', (opened) => {
+    if (member !== '') requireMembers(opened.known, [member]);
+    return action({ ...opened, context, words, spec: opened.known.spec ?? EMPTY_SPEC });
+  });
+};
+
+function store(given: Given, spec: Spec, what: string): Promise<number> {
+  const { config, flags: typed } = given.context;
+  const passed = switchoverFlags(
+    config,
+    [...(typed ?? [])].filter((name) => name !== 'force'),
+  );
+  const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
+  return propose(given.context, given, {
+    spec,
+    summary,
+    flags: [...flagsOf(config, 'restart', 'force'), ...passed],
+  });
+}
+
+const textOf = ({ spec, known }: Given): string =>
+  specText(
+    spec,
+    known.members.map(({ name }) => name),
+  );
+
+function list(given: Given): Promise<number> {
+  const { config, stdout } = given.context;
+  requireWords(given.words, [0, 0], 'pgcm config list');
+  stdout.write(config.json ? `${clusterSpec.serialise(given.spec)}\n` : textOf(given));
+  return Promise.resolve(0);
+}
+
+function set(given: Given): Promise<number> {
+  const { words, context } = given;
+  const pairs = words.map(assignment);
+  const isWrong = pairs.length === 0 || pairs.some(([, value]) => value === undefined);
+  if (isWrong)
+    throw new PgcmError('usage', 'usage: pgcm config set NAME=VALUE..., without blanks around the =');
+  const spec = pairs.reduce(
+    (one, [name, value]) => withSetting(one, context.config.member, name, value),
+    given.spec,
+  );
+  // A value may contain a password, and the summary goes into the log.
+  return store(given, spec, `set ${pairs.map(([name]) => name).join(' ')}`);
+}
+
+function unset(given: Given): Promise<number> {
+  const { words, context } = given;
+  requireWords(words, [1, Infinity], 'pgcm config unset NAME...');
+  const pairs = words.map(assignment);
+  const spec = pairs.reduce(
+    (one, [name, value]) =>
+      name === 'hba' && value !== undefined
+        ? withoutRule(one, value)
+        : withSetting(one, context.config.member, name, undefined),
+    given.spec,
+  );
+  return store(given, spec, `unset ${pairs.map(([name]) => name).join(' ')}`);
+}
+
+function edit(given: Given): Promise<number> {
+  const { words, context } = given;
+  requireWords(words, [0, 1], 'pgcm config edit [FILE]');
+  const use = async (file: string): Promise<number> =>
+    store(given, specFrom((await readTomlFile(file, context.signal)).table, given.spec), 'edit');
+  return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
+}
+
+/** The newest comes first. A version above the spec's revision was never stored. */
+async function versionsOf({ etcd, context, spec }: Given): Promise<readonly SpecVersion[]> {
+  const all = await new EtcdJournal(etcd).versions(context.signal);
+  return all
+    .filter((one) => one.spec.revision <= spec.revision)
+    .sort((a, b) => b.spec.revision - a.spec.revision);
+}
+
+async function history(given: Given): Promise<number> {
+  const { config, stdout } = given.context;
+  requireWords(given.words, [0, 0], 'pgcm config history');
+  const versions = await versionsOf(given);
+  const entries = versions.map(({ at, by, summary, spec }, i) => {
+    const before = spec.revision === 1 ? EMPTY_SPEC : versions[i + 1]?.spec;
+    const changes = before === undefined ? [] : describeChanges(before, spec);
+    const head = `Revision ${spec.revision}  ${localTime(new Date(at))}  ${by}: ${summary}\n`;
+    return head + changes.map((line) => `  ${line}\n`).join('');
+  });
+  if (config.json)
+    stdout.write(`{"versions":[${versions.map((one) => specVersion.serialise(one)).join(',')}]}\n`);
+  else stdout.write(entries.join('') || 'Nothing has been changed with pgcm config yet.\n');
+  return 0;
+}
+
+async function rollback(given: Given): Promise<number> {
+  const { words, spec: now } = given;
+  requireWords(words, [0, 1], 'pgcm config rollback [REVISION]');
+  // Maintenance says what somebody is doing on a host right now, so it never goes back.
+  const restored = (old: Spec): Spec =>
+    [...old.members, ...now.members].reduce(
+      (spec, { name }) => withMember(spec, name, { maintenance: memberIn(now, name).maintenance }),
+      old,
+    );
+  const versions = (await versionsOf(given)).map(({ spec }) => spec);
+  const isComplete = now.revision === 0 || versions.at(-1)?.revision === 1;
+  const old = [...versions, ...(isComplete || words[0] === '0' ? [EMPTY_SPEC] : [])].find((one) =>
+    words[0] === undefined
+      ? describeChanges(now, restored(one)).length > 0
+      : String(one.revision) === words[0],
+  );
+  if (old === undefined) {
+    const which = words[0] === undefined ? 'earlier revision' : `revision ${JSON.stringify(words[0])}`;
+    throw new PgcmError('usage', `there is no ${which}. See: pgcm config history`);
+  }
+  return store(given, restored(old), `rollback ${old.revision}`);
+}

@@ -1,0 +1,72 @@
+import { interrupted, usual, type CommandText } from '../command-text.js';
+
+export const operationStatuses = [
+  ...usual,
+  ['3', 'refused: nothing was changed'],
+  ['4', 'a change did not work, and pgcm has taken it back'],
+  ['5', 'stopped or cancelled: a part of the work is done'],
+  [interrupted[0], `${interrupted[1]}. The operation goes on`],
+] as const;
+
+const NATIVE = 'Requires cluster-manager = "native". The work goes on if you close the terminal.';
+
+/** The help texts of the commands that request operations. */
+export const operationTexts = {
+  config: {
+    summary: "change PostgreSQL's settings and pg_hba rules on all members",
+    about: [
+      'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; history; rollback [REVISION]. ' +
+        "NAME is a setting of PostgreSQL, sync-mode or sync-standbys. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
+        "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
+      'PostgreSQL validates a change on every member, and the standbys try it before the primary. Clients notice nothing.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  member: {
+    summary: "set a member's priority, its zone, and whether it serves readers",
+    about: [
+      'priority=0..100: the standby with the highest priority is synchronous, and becomes the next primary. The default is ' +
+        '50. A member with 0 is never promoted. zone=NAME: a standby in another zone than the primary comes first. ' +
+        'readers=off: read-only clients use this member only if there is no other.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  restart: {
+    summary: 'restart PostgreSQL on all members, without a failed query',
+    about: [
+      'Restarts the standbys one at a time, and then moves the primary, which restarts it. Pooled clients wait once. ' +
+        'If a member does not start, pgcm restores the last working settings, and restarts no other member.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  reload: {
+    summary: "reload PostgreSQL's configuration files on all members",
+    about: [
+      'The standbys reload first. If a file has an error, the command names its line, and stops.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  rebuild: {
+    summary: 'replace the data of a standby with a new copy',
+    about: [
+      'The standby is stopped during the copy. Its old data stays until the copy is complete, and starts again if you ' +
+        'cancel. A switchover is possible meanwhile.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  operations: {
+    summary: 'list the running and scheduled operations, or watch one',
+    about: ['With an ID, the command shows the progress of this operation, and exits with its status.'],
+    statuses: operationStatuses,
+  },
+  cancel: {
+    summary: 'cancel a running or scheduled operation',
+    about: ['A switchover that has begun is completed first. A stopped member is started again.'],
+    statuses: [...usual, ['3', 'the operation has ended before it could be cancelled'], interrupted],
+  },
+} as const satisfies Readonly<Record<string, CommandText>>;

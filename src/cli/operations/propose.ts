@@ -1,0 +1,46 @@
+import { UsageError } from '../../config/load.js';
+import { describeChanges } from '../../domain/spec-changes.js';
+import { mistakesIn } from '../../domain/spec-rules.js';
+import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/spec.js';
+import { clusterSpec, MAX_SPEC_BYTES } from '../../etcd/stores/operation-records.js';
+import { isDeepStrictEqual } from 'node:util';
+import { request, requireMembers, type Context, type Opened } from './request.js';
+
+/** Checks a changed spec, shows the changes, and asks the cluster to store it. @returns the exit status */
+export async function propose(
+  context: Context,
+  opened: Opened,
+  {
+    spec,
+    summary,
+    flags,
+  }: { readonly spec: Spec; readonly summary: string; readonly flags: readonly string[] },
+): Promise<number> {
+  const { known } = opened;
+  const before = known.spec ?? EMPTY_SPEC;
+  const members = spec.members.filter(
+    ({ name, ...own }) => !isDeepStrictEqual(own, MEMBER_DEFAULTS) && name !== '',
+  );
+  const proposal = { ...spec, members, revision: before.revision };
+  // A member that was removed may stay in the spec.
+  const isNew = (name: string): boolean => !before.members.some((one) => one.name === name);
+  requireMembers(known, members.map(({ name }) => name).filter(isNew));
+  const mistakes = mistakesIn(
+    proposal,
+    known.members.map(({ name }) => name),
+  );
+  if (mistakes.length > 0) throw new UsageError([...new Set(mistakes)]);
+  // The stored spec also holds the last working settings.
+  if (Buffer.byteLength(clusterSpec.serialise({ ...proposal, working: undefined })) > MAX_SPEC_BYTES / 2.5) {
+    throw new UsageError([`the settings and rules must fit into ${MAX_SPEC_BYTES / 2_500} kB`]);
+  }
+  const changes = describeChanges(before, proposal);
+  const output = context.config.json ? context.stderr : context.stdout;
+  output.write(
+    changes.length === 0 ? 'This changes nothing.\n' : changes.map((line) => `  ${line}\n`).join(''),
+  );
+  const kind = 'configure';
+  if (changes.length > 0) return request(context, opened, { kind, summary, flags, proposal });
+  // Without a proposal, the members still confirm that the spec is in effect.
+  return request(context, opened, { kind, summary, flags });
+}

@@ -1,0 +1,111 @@
+import { randomBytes } from 'node:crypto';
+import { hostname, userInfo } from 'node:os';
+import { env } from 'node:process';
+import { toolInstead } from '../../cluster/registry.js';
+import type { ConfigOf } from '../../config/options.js';
+import type { Coordination } from '../../domain/coordination.js';
+import { PgcmError } from '../../domain/errors.js';
+import { newOperation, running, type Operation, type Request } from '../../domain/operation.js';
+import type { Etcd } from '../../etcd/client/client.js';
+import { EtcdOperationStore } from '../../etcd/stores/operation-store.js';
+import { isAppEtcdUser } from '../app-host.js';
+import type { CommandContext } from '../context.js';
+import { coordinationStore, openEtcd } from '../parts.js';
+import { parseTime } from './time.js';
+import { showOutcome, watchOperation } from './watch.js';
+
+/** What all commands that request an operation have in common. */
+export type Context = Omit<CommandContext<'reload'>, 'config'> & { readonly config: ConfigOf<'reload'> };
+
+export type Task = Parameters<typeof toolInstead>[1];
+
+export interface Opened {
+  readonly etcd: Etcd;
+  readonly known: Coordination;
+}
+
+/** Reads the state of a native cluster. */
+export async function withCluster(
+  { config, log, signal }: Omit<Context, 'config'> & { readonly config: ConfigOf<'operations'> },
+  task: Task,
+  work: (opened: Opened) => Promise<number>,
+): Promise<number> {
+  const instead = toolInstead(config['cluster-manager'], task);
+  if (instead !== undefined) throw new PgcmError('usage', instead);
+  const etcd = await openEtcd(config, log);
+  try {
+    return await work({ etcd, known: await coordinationStore(etcd, config, log).read(signal) });
+  } finally {
+    etcd.close();
+  }
+}
+
+export type Wish = Pick<Request, 'kind' | 'summary'> &
+  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at'>>;
+
+/** Stores a request, and shows its progress until it ends. @returns the exit status */
+export async function request(context: Context, { etcd, known }: Opened, wish: Wish): Promise<number> {
+  const { config, log, signal, stdout } = context;
+  const { members = [], flags = [], proposal } = wish;
+  requireMembers(known, members);
+  const isDryRun = config['dry-run'];
+  const at =
+    wish.at === undefined || wish.at === '' ? undefined : parseTime(wish.at, new Date()).toISOString();
+  const operation = newOperation({
+    ...{ ...wish, members, proposal, id: randomBytes(4).toString('hex') },
+    ...{ flags: isDryRun ? [...flags, 'dry-run'] : flags, at: isDryRun ? undefined : at },
+    ...{
+      by: `${env['SUDO_USER'] ?? userInfo().username}@${hostname()}`,
+      requestedAt: new Date().toISOString(),
+    },
+  });
+  const why = (await isAppEtcdUser(config)) ? APP_HOST : whyNot(known, operation);
+  if (why !== undefined) {
+    return showOutcome({ ...operation, outcome: { result: 'refused', message: why } }, config.json, stdout);
+  }
+  const store = new EtcdOperationStore(etcd);
+  await store.request(operation, signal);
+  if (operation.at !== undefined) return showOutcome(operation, config.json, stdout);
+  const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
+  return showOutcome(ended, config.json, stdout);
+}
+
+const APP_HOST =
+  'this is an application host, which may not change the cluster. Run the command on a database host';
+
+/** @throws PgcmError `usage` */
+export function requireMembers({ members }: Coordination, names: readonly string[]): void {
+  const listed = members.map(({ name }) => name);
+  const unknown = names.find((name) => !listed.includes(name));
+  if (unknown === undefined) return;
+  const others = listed.length === 0 ? 'It has no members yet' : `Its members are ${listed.join(', ')}`;
+  throw new PgcmError('usage', `the cluster has no member ${JSON.stringify(unknown)}. ${others}`);
+}
+
+function whyNot({ reports, operations, newer }: Coordination, { at }: Operation): string | undefined {
+  const old = reports.filter(({ obeys }) => obeys === undefined).map(({ name }) => name);
+  if (old.length > 0) return `pgcm on ${old.join(', ')} is too old for this command. Upgrade it first`;
+  if (newer !== undefined) return newer.join('. ');
+  if (reports.length === 0) return 'pgcm supervise runs on no member. See: pgcm status';
+  const other = running(operations);
+  if (other === undefined || at !== undefined) return undefined;
+  const advice = `To watch it, run: pgcm operations ${other.id}. To end it, run: pgcm cancel ${other.id}`;
+  return `another operation is running (${other.summary}, for ${other.by}). ${advice}`;
+}
+
+/** The names of these options that are on. */
+export function flagsOf<N extends string>(
+  config: Readonly<Record<N, boolean>>,
+  ...names: readonly N[]
+): readonly string[] {
+  return names.filter((name) => config[name]);
+}
+
+/** @throws PgcmError `usage` unless there are between `least` and `most` words */
+export function requireWords(
+  words: readonly string[],
+  [least, most]: readonly [number, number],
+  usage: string,
+): void {
+  if (words.length < least || words.length > most) throw new PgcmError('usage', `usage: ${usage}`);
+}

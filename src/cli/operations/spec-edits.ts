@@ -1,0 +1,86 @@
+import { boolean, integer, text, type Kind } from '../../config/kinds.js';
+import { declaration, isOptionName, options } from '../../config/options.js';
+import { quote } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import { SETTING_NAME } from '../../domain/spec-rules.js';
+import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/spec.js';
+
+/** The changes that `pgcm config` and `pgcm member set` make to a spec. Each throws PgcmError `usage`. */
+
+const wrong = (why: string): PgcmError => new PgcmError('usage', why);
+
+function read<T>(name: string, kind: Kind<T>, value: string): T {
+  const reading = kind.read(value);
+  if (reading.ok) return reading.value;
+  throw wrong(`${name}: ${reading.why}`);
+}
+
+/** Splits NAME=VALUE. As in postgresql.conf, blanks around the sign and single quotes around the value do not count. */
+export function assignment(word: string): readonly [name: string, value: string | undefined] {
+  const [, name = word, value] = /^([^=]*)=([^]*)$/.exec(word) ?? [];
+  const unquoted = value
+    ?.trim()
+    .replace(/^'((?:[^']|'')*)'$/, (_, inner: string) => inner.replaceAll("''", "'"));
+  return [name.trim(), unquoted];
+}
+
+/**
+ * @param member the only member that gets the setting, or ''
+ * @param value undefined removes the setting
+ */
+export function withSetting(spec: Spec, member: string, given: string, value: string | undefined): Spec {
+  const name = given.toLowerCase();
+  if (member !== '' && ['hba', 'sync-mode', 'sync-standbys'].includes(name)) {
+    throw wrong(`${name} is always the same on all members`);
+  }
+  if (name === 'sync-mode') {
+    return { ...spec, syncMode: value === undefined ? value : read(name, options[name].kind, value) };
+  }
+  if (name === 'sync-standbys') {
+    return { ...spec, syncStandbys: value === undefined ? value : read(name, options[name].kind, value) };
+  }
+  if (name === 'hba') {
+    if (value === undefined) throw wrong("name the rule: pgcm config unset hba='RULE'");
+    return spec.hba.some(isLike(value)) ? spec : { ...spec, hba: [...spec.hba, value] };
+  }
+  if (!SETTING_NAME.test(name)) throw wrong(notASetting(name));
+  const before = member === '' ? spec.settings : memberIn(spec, member).settings;
+  const settings = value === undefined ? without(before, [name]) : { ...before, [name]: value };
+  return member === '' ? { ...spec, settings } : withMember(spec, member, { settings });
+}
+
+function notASetting(name: string): string {
+  if (
+    !isOptionName(name) ||
+    !declaration(name).commands.some((one) => one === 'supervise' || one === 'proxy')
+  ) {
+    return `${quote(name)} is not the name of a setting. Write NAME=VALUE, such as work_mem=8MB`;
+  }
+  return `${name} is an option of each host. Set it in /etc/pgcm/config.toml, and restart pgcm there`;
+}
+
+const isLike =
+  (rule: string) =>
+  (other: string): boolean =>
+    rule.split(/\s+/).join(' ') === other.split(/\s+/).join(' ');
+
+export function withoutRule(spec: Spec, rule: string): Spec {
+  if (spec.hba.some(isLike(rule))) return { ...spec, hba: spec.hba.filter((other) => !isLike(rule)(other)) };
+  throw wrong(`pgcm has no rule ${quote(rule, 200)}. To see its rules, run: pgcm config list`);
+}
+
+export function withAttribute(spec: Spec, member: string, name: string, value: string): Spec {
+  switch (name) {
+    case 'priority':
+      return withMember(spec, member, { priority: read(name, integer(0, MAX_PRIORITY), value) });
+    case 'zone':
+      if (value.length > 64) throw wrong('zone: the name may have at most 64 characters');
+      return withMember(spec, member, { zone: read(name, text({ empty: 'allowed' }), value) });
+    case 'readers': {
+      const word = { on: 'true', yes: 'true', off: 'false', no: 'false' }[value.toLowerCase()] ?? value;
+      return withMember(spec, member, { readers: read(name, boolean(), word) });
+    }
+    default:
+      throw wrong(`a member has a priority, a zone and readers, but no ${quote(name)}`);
+  }
+}

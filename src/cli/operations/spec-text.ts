@@ -1,0 +1,100 @@
+import { tomlString } from '../../config/kinds.js';
+import { PgcmError } from '../../domain/errors.js';
+import { EMPTY_SPEC, memberIn, withMember, type Spec, type Values } from '../../domain/spec.js';
+import { withAttribute, withSetting } from './spec-edits.js';
+
+/** The spec as TOML, as `pgcm config list` prints it and `pgcm config edit` reads it. */
+export function specText(spec: Spec, members: readonly string[]): string {
+  const unset = '# not set, so each host uses its own option';
+  const names = [...new Set([...members, ...spec.members.map(({ name }) => name)])].sort();
+  return [
+    `# Revision ${spec.revision}. What is not listed comes from each member's own files.`,
+    spec.syncMode === undefined ? `# sync-mode = "strict"  ${unset}` : `sync-mode = "${spec.syncMode}"`,
+    spec.syncStandbys === undefined
+      ? `# sync-standbys = 1  ${unset}`
+      : `sync-standbys = ${spec.syncStandbys}`,
+    '',
+    '# These rules come first in pg_hba.conf.',
+    spec.hba.length === 0
+      ? 'hba = []'
+      : `hba = [\n${spec.hba.map((rule) => `  ${tomlString(rule)},\n`).join('')}]`,
+    '',
+    '[settings]',
+    ...settingLines(spec.settings),
+    ...names.flatMap((name) => {
+      const { priority, zone, readers, settings } = memberIn(spec, name);
+      const own = settingLines(settings);
+      return [
+        ...[
+          '',
+          `[members.${keyOf(name)}]`,
+          `priority = ${priority}`,
+          `zone = ${tomlString(zone)}`,
+          `readers = ${readers}`,
+        ],
+        ...own.map((line) => `settings.${line}`),
+      ];
+    }),
+    '',
+  ].join('\n');
+}
+
+const keyOf = (name: string): string => (/^[\w-]+$/.test(name) ? name : tomlString(name));
+
+const settingLines = (settings: Values): readonly string[] =>
+  Object.entries(settings)
+    .map(([name, value]) => `${keyOf(name)} = ${tomlString(value)}`)
+    .sort();
+
+type Table = Readonly<Record<string, unknown>>;
+
+const isTable = (value: unknown): value is Table =>
+  typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Date);
+
+const wrong = (text: string): PgcmError => new PgcmError('usage', text);
+
+/**
+ * Reads an edited spec. What the text does not show stays as it is in `before`.
+ * @throws PgcmError `usage`
+ */
+export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: Table, before: Spec): Spec {
+  if (!Array.isArray(hba) || !hba.every((rule) => typeof rule === 'string'))
+    throw wrong('hba must be a list of texts');
+  let spec: Spec = { ...EMPTY_SPEC, revision: before.revision, working: before.working };
+  for (const { name } of before.members.filter(({ maintenance }) => maintenance)) {
+    spec = withMember(spec, name, { maintenance: true });
+  }
+  for (const [name, value] of Object.entries(policy)) {
+    if (!name.startsWith('sync-')) throw wrong(`${name} must stand below the line [settings]`);
+    spec = withSetting(spec, '', name, textOf(name, value));
+  }
+  for (const [name, value] of flattened('settings', settings)) spec = withSetting(spec, '', name, value);
+  for (const [member, table] of Object.entries(tableOf('members', members))) {
+    const { settings: own = {}, ...attributes } = tableOf(`members.${member}`, table);
+    for (const [name, value] of Object.entries(attributes))
+      spec = withAttribute(spec, member, name, textOf(name, value));
+    for (const [name, value] of flattened('settings', own)) spec = withSetting(spec, member, name, value);
+  }
+  return { ...spec, hba: [...spec.hba, ...hba.map((rule) => rule.trim())] };
+}
+
+function tableOf(name: string, value: unknown): Table {
+  if (isTable(value)) return value;
+  throw wrong(`${name} must be a table: [${name}]`);
+}
+
+/** TOML takes the dot in a name such as auto_explain.log_analyze for a nested table. */
+function flattened(place: string, table: unknown): readonly (readonly [string, string])[] {
+  return Object.entries(tableOf(place, table)).flatMap(([name, value]) =>
+    isTable(value)
+      ? flattened(name, value).map(([inner, text]) => [`${name}.${inner}`, text] as const)
+      : [[name, textOf(name, value)] as const],
+  );
+}
+
+function textOf(name: string, value: unknown): string {
+  if (typeof value === 'boolean') return value ? 'on' : 'off';
+  if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint')
+    return String(value);
+  throw wrong(`${name} must be a text in quotes, a number, true or false`);
+}

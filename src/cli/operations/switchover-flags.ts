@@ -1,0 +1,32 @@
+import { declaration, flagNames, type Config, type OptionName } from '../../config/options.js';
+
+/** An operation passes options on to its switchover as flags of the form `failover:NAME:VALUE`. */
+
+const PREFIX = 'failover:';
+
+const NOT_PASSED: readonly string[] = ['at', 'to', 'dry-run', 'json'];
+
+/** The options that say how a switchover behaves. The others say how this host reaches the cluster. */
+const passed = flagNames.filter((name) => {
+  const { commands, kind } = declaration(name);
+  return (
+    commands.includes('failover') &&
+    !commands.includes('supervise') &&
+    !kind.list &&
+    !NOT_PASSED.includes(name)
+  );
+});
+
+/** @param given the options on the command line */
+export function switchoverFlags(config: Partial<Config>, given: Iterable<string> = []): readonly string[] {
+  const names = passed.filter((name) => [...given].includes(name));
+  return names.map((name: OptionName) => `${PREFIX}${name}:${declaration(name).kind.toText(config[name])}`);
+}
+
+/** The arguments for `pgcm failover`. */
+export function switchoverArguments(flags: readonly string[]): readonly string[] {
+  return flags.flatMap((flag) => {
+    const name = passed.find((one) => flag.startsWith(`${PREFIX}${one}:`));
+    return name === undefined ? [] : [`--${name}=${flag.slice(PREFIX.length + name.length + 1)}`];
+  });
+}

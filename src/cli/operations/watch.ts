@@ -1,0 +1,116 @@
+import type { Coordination, CoordinationStore } from '../../domain/coordination.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Operation, Outcome } from '../../domain/operation.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { operationRecord } from '../../etcd/stores/operation-records.js';
+import { monotonic } from '../../util/clock.js';
+import { Latest } from '../../util/latest.js';
+import type { Output } from '../context.js';
+import { localTime } from './time.js';
+
+interface Watcher {
+  readonly config: { readonly json: boolean };
+  readonly stdout: Output;
+  readonly stderr: Output;
+  readonly signal: AbortSignal;
+}
+
+/** A shorter wait is not worth a line. */
+const LONG_WAIT: Milliseconds = 3_000;
+
+/** How long a new operation may take to show in the watch. */
+const APPEAR_LIMIT: Milliseconds = 30_000;
+
+/** Prints the steps of an operation, and returns it once it has ended. An interruption leaves it running. */
+export async function watchOperation(
+  { id }: Operation,
+  coordination: Pick<CoordinationStore, 'follow'>,
+  { config, stdout, stderr, signal }: Watcher,
+): Promise<Operation> {
+  const latest = new Latest<Coordination | undefined>(undefined);
+  const ended = new AbortController();
+  const following = coordination.follow((known) => latest.set(known), ended.signal);
+  const lines = new ProgressLines(config.json ? stderr : stdout);
+  try {
+    for (let [began, wasSeen] = [monotonic(), false]; !signal.aborted; await latest.changed(1_000, signal)) {
+      const operation = latest.value?.operations?.find((one) => one.id === id);
+      if (operation !== undefined && latest.value !== undefined) {
+        lines.show(operation, latest.value);
+        if (operation.outcome !== undefined) return operation;
+        wasSeen = true;
+      } else if (wasSeen || monotonic() - began > APPEAR_LIMIT) {
+        throw new PgcmError(
+          'unavailable',
+          `etcd does not show operation ${id}. For its result, run: pgcm history`,
+        );
+      }
+    }
+    stderr.write(`The operation goes on. To watch it: pgcm operations ${id}. To end it: pgcm cancel ${id}\n`);
+    throw signal.reason;
+  } finally {
+    ended.abort();
+    await following;
+  }
+}
+
+class ProgressLines {
+  readonly #output: Output;
+  #shown = 0;
+  #waiting = { text: '', since: 0, isShown: false };
+
+  constructor(output: Output) {
+    this.#output = output;
+  }
+
+  show(operation: Operation, known: Coordination): void {
+    for (const step of operation.steps.slice(this.#shown))
+      if (step !== '') this.#output.write(`${sentence(step)}\n`);
+    this.#shown = operation.steps.length;
+    const text = operation.outcome === undefined ? waitLine(operation, known) : '';
+    if (text !== this.#waiting.text) this.#waiting = { text, since: monotonic(), isShown: false };
+    const isDue = text.startsWith('[') || monotonic() - this.#waiting.since >= LONG_WAIT;
+    if (text === '' || this.#waiting.isShown || !isDue) return;
+    this.#waiting.isShown = true;
+    this.#output.write(`  ${text}\n`);
+  }
+}
+
+const BAR_WIDTH = 20;
+
+function waitLine({ phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
+  if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
+  if (phase === '') return 'waiting until another operation has ended';
+  const doing = reports.find(({ name }) => name === spared)?.doing;
+  const [, percent, size] = /^copying .*: (\d+) % of (.*)$/.exec(doing ?? '') ?? [];
+  if (percent !== undefined) {
+    const filled = Math.floor((Number(percent) * BAR_WIDTH) / 100);
+    return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} % of ${size ?? ''}`;
+  }
+  return waitsFor && `waiting until ${waitsFor}${doing === undefined ? '' : ` (${doing})`}`;
+}
+
+/** A name at the beginning keeps its case. */
+const sentence = (text: string): string =>
+  `${text.replace(/^(?:[a-z]+ing|the|a|no|revision)\b/, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`;
+
+const STATUSES: Readonly<Record<Outcome['result'], number>> = {
+  ...{ done: 0, unknown: 1, refused: 3, undone: 4, stopped: 5, cancelled: 5 },
+};
+
+const LEADS: Readonly<Record<Outcome['result'], string>> = {
+  ...{ done: 'Done', unknown: 'Ended', refused: 'Refused, and nothing is changed' },
+  ...{ undone: 'Undone', stopped: 'Stopped', cancelled: 'Cancelled' },
+};
+
+/** Prints the end of an operation, or the time for which it is scheduled. @returns the exit status */
+export function showOutcome(operation: Operation, isJson: boolean, stdout: Output): number {
+  const { id, at = '', summary, outcome, flags } = operation;
+  if (isJson) stdout.write(`${operationRecord.serialise(operation)}\n`);
+  else if (outcome === undefined) {
+    stdout.write(`Scheduled for ${localTime(new Date(at))}: ${summary}\nTo cancel it: pgcm cancel ${id}\n`);
+  } else {
+    const isPlan = flags.includes('dry-run') && outcome.result === 'done';
+    stdout.write(`${isPlan ? 'Dry run' : LEADS[outcome.result]}: ${outcome.message}\n`);
+  }
+  return outcome === undefined ? 0 : STATUSES[outcome.result];
+}

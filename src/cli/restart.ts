@@ -1,0 +1,16 @@
+import type { Command } from './context.js';
+import { flagsOf, request, withCluster } from './operations/request.js';
+import { switchoverFlags } from './operations/switchover-flags.js';
+
+export const run: Command<'restart'> = (context) => {
+  const { config, words: members = [], flags: typed = [] } = context;
+  const passed = switchoverFlags(
+    config,
+    [...typed].filter((name) => name !== 'force'),
+  );
+  const flags = [...flagsOf(config, 'pending', 'force'), ...passed];
+  const summary = ['restart', ...members, ...(config.pending ? ['--pending'] : [])].join(' ');
+  return withCluster(context, 'restart', (opened) =>
+    request(context, opened, { kind: 'restart', summary, members, flags, at: config.at }),
+  );
+};

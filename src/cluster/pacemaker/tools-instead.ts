@@ -1,0 +1,11 @@
+/** What to use instead of the commands that need a native cluster. */
+export const toolsInstead = {
+  settings: "With Pacemaker, edit PostgreSQL's files on each node",
+  reload: 'With Pacemaker, run on each node: SELECT pg_reload_conf()',
+  restart:
+    'With Pacemaker, restart a standby with `crm_resource --restart --resource RESOURCE --node NODE`, and move the primary with `pgcm failover`',
+  rebuild: 'With Pacemaker, see docs/pacemaker.md on how to copy the data to a node',
+  members: 'With Pacemaker, use location constraints',
+  maintenance: 'With Pacemaker, run `pgcm failover` if needed, and then: crm_standby --node NODE --update on',
+  schedule: 'With Pacemaker, schedule a switchover with: systemd-run --on-calendar TIME pgcm failover',
+} as const;

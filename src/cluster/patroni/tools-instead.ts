@@ -1,0 +1,11 @@
+/** What to use instead of the commands that need a native cluster. */
+export const toolsInstead = {
+  settings: 'With Patroni, use: patronictl edit-config',
+  reload: 'With Patroni, use: patronictl reload CLUSTER',
+  restart:
+    'With Patroni, restart a standby with `patronictl restart CLUSTER MEMBER`, and move the primary with `pgcm failover`',
+  rebuild: 'With Patroni, use: patronictl reinit CLUSTER MEMBER',
+  members: 'With Patroni, set the tags failover_priority, nofailover and noloadbalance',
+  maintenance: 'With Patroni, use: patronictl pause',
+  schedule: 'With Patroni, schedule a switchover with: systemd-run --on-calendar TIME pgcm failover',
+} as const;

@@ -1,0 +1,88 @@
+import { configurationOf, settingsPartOf, type Spec } from '../../domain/spec.js';
+import { isSameConfiguration } from '../../domain/spec-changes.js';
+import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
+import { step, successors, type Next, type Planner, type World } from '../planning.js';
+import { pendingSettings, restartAdvice } from '../restart-needs.js';
+
+/** `pgcm config` and `pgcm member set`: every member validates a proposal, the standbys try it, and then it is stored. */
+export const configure: Planner = {
+  begin(world) {
+    const proposal = proposalOf(world);
+    const refusal = whyNot(world, proposal) ?? refuseAbsent(world, affected(world, active(world)));
+    if (refusal !== undefined) return refusal;
+    if (world.operation.proposal === undefined)
+      return has(world, 'dry-run') ? end('done', 'nothing would change') : inEffect(world);
+    const members = affected(world, present(world));
+    const text = members.length === 0 ? '' : `PostgreSQL validates the change on ${named(members)}`;
+    return step('check', text, { orders: orders(world, 'check', members), settings: pendingSettings(world) });
+  },
+
+  check(world) {
+    if (problems(world) !== '') return end('refused', problems(world));
+    if (has(world, 'dry-run')) {
+      const settings = pendingSettings(world);
+      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.`;
+      return end('done', `the change is valid.${restart} Storing it disturbs no client`);
+    }
+    const trying = affected(world, present(world)).filter((name) => name !== world.primary);
+    const text = trying.length === 0 ? '' : `trying the change on ${named(trying)}`;
+    // Members follow only a spec that exists, so they need one to go back to.
+    return step('try', text, { trying, orders: orders(world, 'look', present(world)) }, world.spec);
+  },
+
+  try(world) {
+    const { spec, operation } = world;
+    if (problems(world) !== '') return end('undone', `${problems(world)}. All members keep their settings`);
+    const revision = Math.max(spec.revision, ...answers(world).map((answer) => answer.revision)) + 1;
+    const working = (operation.settings.length > 0 ? spec.working : undefined) ?? settingsPartOf(spec);
+    const change = { trying: [], orders: orders(world, 'look', present(world)) };
+    return step('apply', `storing revision ${revision}`, change, { ...proposalOf(world), revision, working });
+  },
+
+  apply: inEffect,
+};
+
+function inEffect(world: World): Next {
+  const stored = `revision ${world.spec.revision} is`;
+  if (problems(world) !== '') return end('stopped', `${stored} stored, but has failed on ${problems(world)}`);
+  if (!has(world, 'restart') || pendingSettings(world).length === 0) {
+    const state = pendingSettings(world).length === 0 ? 'in effect' : 'stored';
+    return end('done', `${stored} ${state}${restartAdvice(world)}`);
+  }
+  const flags = ['pending', ...world.operation.flags];
+  const change = { kind: 'restart', phase: 'begin', members: [], flags };
+  return { kind: 'step', text: `a restart is needed for ${named(pendingSettings(world))}`, change };
+}
+
+const proposalOf = ({ operation, spec }: World): Spec => operation.proposal ?? spec;
+
+/** The members whose files the proposal changes. */
+function affected(world: World, members: readonly string[]): readonly string[] {
+  return members.filter(
+    (name) =>
+      !isSameConfiguration(configurationOf(world.spec, name), configurationOf(proposalOf(world), name)),
+  );
+}
+
+function whyNot(world: World, proposal: Spec): Next | undefined {
+  const { spec, isStrict } = world;
+  if (proposal.revision !== spec.revision) {
+    return end(
+      'refused',
+      'the configuration has changed meanwhile. See `pgcm config history`, and try again',
+    );
+  }
+  if (has(world, 'force')) return undefined;
+  const ahead = answers(world).filter(({ revision }) => revision > spec.revision);
+  if (ahead.length > 0) {
+    const why = `${named(ahead.map(({ member }) => member))} got newer settings than etcd has. Was etcd restored?`;
+    const advice =
+      'Look at pgcm.conf in the data directory, and enter its settings with: pgcm config edit --force';
+    return end('refused', `${why} ${advice}`);
+  }
+  const willBeStrict = proposal.syncMode === undefined ? isStrict : proposal.syncMode === 'strict';
+  const isBlocked = isStrict && successors(world).length === 0;
+  if (!willBeStrict || isBlocked || successors({ ...world, spec: proposal }).length > 0) return undefined;
+  const why = 'all commits would wait, because sync-mode would be strict, and no standby could confirm them';
+  return end('refused', `${why}. To accept this, add --force`);
+}

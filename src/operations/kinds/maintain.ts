@@ -1,0 +1,74 @@
+import { memberIn, withMember, type Spec } from '../../domain/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { refuseLastStandby, stopEffect, SWITCHOVER_EFFECT, untilMoved, untilSpared } from '../phases.js';
+import { end, has, reportOf, step, streams, successors, wait, waitAtMost } from '../planning.js';
+import type { Planner, World } from '../planning.js';
+
+const LIMIT: Milliseconds = 120_000;
+
+/** `pgcm maintenance on MEMBER`, and with the flag `off` its end. */
+export const maintain: Planner = {
+  begin(world) {
+    const member = memberOf(world);
+    const isOn = !has(world, 'off');
+    if (memberIn(world.spec, member).maintenance === isOn) {
+      return end('done', `${member} is ${isOn ? 'already' : 'not'} in maintenance`);
+    }
+    if (!isOn) {
+      if (has(world, 'dry-run')) return end('done', `pgcm would run PostgreSQL on ${member} again`);
+      return end('done', `pgcm runs PostgreSQL on ${member} again`, changed(world, false));
+    }
+    const isPrimary = member === world.primary;
+    if (isPrimary && successors(world).length === 0) {
+      return end('refused', `no standby can take over from ${member}. See: pgcm status`);
+    }
+    // After the switchover, the old primary would be the only standby.
+    const after = isPrimary && successors(world).length === 1;
+    const refusal = refuseLastStandby(after ? { ...world, entitled: [member], reports: [] } : world, member);
+    if (refusal !== undefined) return refusal;
+    if (has(world, 'dry-run')) {
+      const effect = isPrimary ? `The primary would move. ${SWITCHOVER_EFFECT}` : stopEffect(world, member);
+      return end('done', `pgcm would leave ${member} alone. ${effect}`);
+    }
+    return isPrimary ? step('move', '', { from: member }) : step('spare', '', { spared: member });
+  },
+
+  move: (world) => untilMoved(world) ?? step('rejoin', '', { spared: memberOf(world) }),
+
+  // In maintenance, pgcm would not start the old primary again.
+  rejoin: (world) =>
+    streams(world, memberOf(world)) || world.waited >= LIMIT
+      ? step('spare', '')
+      : wait(`${memberOf(world)} is a standby`),
+
+  spare(world) {
+    const member = memberOf(world);
+    if (member === world.primary) return step('move', '', { from: member, to: '', spared: '', failure: '' });
+    return (
+      untilSpared(world) ?? step('leave', `sending readers away from ${member}`, {}, changed(world, true))
+    );
+  },
+
+  leave(world) {
+    const member = memberOf(world);
+    if (member === world.primary) {
+      return end('undone', `${member} has become the primary meanwhile. Try again`, changed(world, false));
+    }
+    if (world.entitled.includes(member))
+      return waitAtMost(world, LIMIT, `commits no longer wait for ${member}`);
+    const { state, readers } = reportOf(world, member) ?? {};
+    if (state === 'standby' && readers !== 'gone')
+      return waitAtMost(world, LIMIT, `the readers have left ${member}`);
+    return end(
+      'done',
+      `pgcm leaves ${member} alone, and PostgreSQL keeps running. To end this, run: pgcm maintenance off ${member}`,
+    );
+  },
+};
+
+const memberOf = ({ operation }: World): string => operation.members[0] ?? '';
+
+const changed = (world: World, maintenance: boolean): Spec => ({
+  ...withMember(world.spec, memberOf(world), { maintenance }),
+  revision: world.spec.revision + 1,
+});

@@ -1,0 +1,63 @@
+import { memberIn } from '../../domain/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
+import { answerOf, end, has, orders, reportOf, step, streams, wait, waitAtMost } from '../planning.js';
+import type { Next, Planner, World } from '../planning.js';
+
+const RETURN_LIMIT: Milliseconds = 60 * 60_000;
+const FIRST_START: Milliseconds = 15_000;
+
+/** `pgcm rebuild MEMBER`. */
+export const rebuild: Planner = {
+  begin(world) {
+    const [member = ''] = world.operation.members;
+    const refusal = whyNot(world, member) ?? refuseLastStandby(world, member);
+    if (refusal !== undefined) return refusal;
+    if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
+    const copy = `stop ${member}, and copy the data of ${world.primary} to it`;
+    return end('done', `pgcm would ${copy}. ${stopEffect(world, member)}`);
+  },
+
+  spare(world) {
+    const { spared } = world.operation;
+    const text = `stopping ${spared}, and copying the data of ${world.primary}. ${stopEffect(world, spared)}`;
+    return (
+      whyNot(world, spared) ??
+      untilSpared(world) ??
+      step('copy', text, { orders: orders(world, 'rebuild', [spared]) })
+    );
+  },
+
+  copy(world) {
+    const { spared } = world.operation;
+    if (spared === world.primary)
+      return end('stopped', `${spared} has become the primary, and keeps its data`);
+    const answer = answerOf(world, spared);
+    // A copy may take days, and begins again when its host returns. So only `pgcm cancel` ends this wait.
+    if (answer === undefined) return wait(`${spared} has the copy`);
+    if (answer.problem !== '') return end('stopped', `${spared}: ${answer.problem}`);
+    return step('start', `the copy is complete, and ${spared} starts`);
+  },
+
+  start(world) {
+    const { spared } = world.operation;
+    if (streams(world, spared)) return end('done', `${spared} has a new copy of the data, and streams`);
+    const { state, problem } = reportOf(world, spared) ?? {};
+    // At first, the report may still say why the old data failed.
+    if (state === 'stopped' && problem !== undefined && world.waited > FIRST_START)
+      return end('stopped', `${spared} does not start: ${problem}`);
+    return waitAtMost(world, RETURN_LIMIT, `${spared} streams`);
+  },
+};
+
+function whyNot(world: World, member: string): Next | undefined {
+  const report = reportOf(world, member);
+  if (member === world.primary)
+    return end('refused', `${member} is the primary. Move it first: pgcm failover`);
+  if (memberIn(world.spec, member).maintenance) {
+    return end('refused', `${member} is in maintenance. To end that, run: pgcm maintenance off ${member}`);
+  }
+  if (report === undefined)
+    return end('refused', `pgcm supervise on ${member} is down, or cannot reach etcd`);
+  return report.state === 'foreign' ? end('refused', `${member}: ${report.doing}`) : undefined;
+}

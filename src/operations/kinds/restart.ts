@@ -1,0 +1,145 @@
+import { memberIn, withWorking } from '../../domain/spec.js';
+import { describeChanges } from '../../domain/spec-changes.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { stopEffect, SWITCHOVER_EFFECT, untilMoved, untilSpared } from '../phases.js';
+import { active, answerOf, end, has, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
+import { step, streams, successors, waitAtMost, type Next, type Planner, type World } from '../planning.js';
+import { lowersLimits, needingRestart, pendingSettings, restartAdvice } from '../restart-needs.js';
+
+/** A shutdown, a start and the replay of the missed WAL can all be slow. */
+const RETURN_LIMIT: Milliseconds = 15 * 60_000;
+
+/** How long a member's host may be away during its restart. */
+const ABSENCE_LIMIT: Milliseconds = 120_000;
+
+const ALONE_EFFECT = 'Running statements fail, and new ones wait';
+
+/** `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. */
+export const restart: Planner = {
+  begin(world) {
+    const { operation, primary, spec } = world;
+    const resting = operation.members.find((name) => memberIn(spec, name).maintenance);
+    if (resting !== undefined) {
+      return end(
+        'refused',
+        `${resting} is in maintenance. To end that, run: pgcm maintenance off ${resting}`,
+      );
+    }
+    const refusal = refuseAbsent(world, scope(world));
+    if (refusal !== undefined) return refusal;
+    const up = present(world).filter((name) => name === primary || streams(world, name));
+    const down = scope(world).filter((name) => !up.includes(name));
+    if (down.length > 0 && !has(world, 'force')) {
+      const advice = 'See: pgcm status. To leave the member out, add --force';
+      return end('refused', `${named(down)} does not stream from the primary. ${advice}`);
+    }
+    const wanted = has(world, 'pending') ? needingRestart(world) : up;
+    const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
+    if (todo.length === 0) return end('done', 'no member needs a restart');
+    if (todo.includes(primary) && isAlone(world) && !has(world, 'force')) {
+      const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
+      return end('refused', `no standby can take over from ${primary}. ${advice}`);
+    }
+    if (has(world, 'dry-run')) return end('done', describe(world, todo));
+    const lowers = todo.includes(primary) && lowersLimits(world);
+    return step('next', '', { todo, lowers, settings: pendingSettings(world) });
+  },
+
+  next(world) {
+    const [member] = inOrder(world, world.operation.todo);
+    if (member === undefined) return step('verify', '', { orders: orders(world, 'look', present(world)) });
+    if (member !== world.primary) return step('spare', '', { spared: member });
+    if (!isAlone(world) || !has(world, 'force')) return step('move', '', { from: member });
+    return step('alone', `restarting ${member}. ${ALONE_EFFECT}`, {
+      ...{ from: member, to: member },
+      orders: orders(world, 'restart-primary', [member]),
+    });
+  },
+
+  spare(world) {
+    const { spared } = world.operation;
+    if (spared === world.primary) return step('next', '', { spared: '' });
+    const text = `restarting ${spared}. ${stopEffect(world, spared)}`;
+    return untilSpared(world) ?? step('standby', text, { orders: orders(world, 'restart', [spared]) });
+  },
+
+  standby(world) {
+    const { spared } = world.operation;
+    if (answerOf(world, spared) !== undefined) return untilBack(world, spared);
+    return spared === world.primary
+      ? step('next', '', { spared: '' })
+      : waitFor(world, spared, 'has stopped');
+  },
+
+  move: (world) => untilMoved(world) ?? step('old-primary', ''),
+
+  'old-primary': (world) => untilBack(world, world.operation.from),
+
+  alone(world) {
+    const { from } = world.operation;
+    if (answerOf(world, from) === undefined) return waitFor(world, from, 'has stopped');
+    return untilBack(world, from);
+  },
+
+  verify(world) {
+    const { operation, primary } = world;
+    const again = needingRestart(world).filter((name) => name !== primary && scope(world).includes(name));
+    if (operation.lowers && again.length > 0) {
+      const text = `the primary has lower limits now, so ${named(again)} can use them after a restart`;
+      return step('next', text, { todo: again, lowers: false });
+    }
+    return end('done', `the restart is complete, and ${primary} is the primary${restartAdvice(world)}`);
+  },
+};
+
+const scope = (world: World): readonly string[] =>
+  world.operation.members.length > 0 ? world.operation.members : active(world);
+
+const isAlone = (world: World): boolean => successors(world).length === 0;
+
+/** The member that matters least tries the new settings first. */
+function inOrder({ primary, entitled }: World, members: readonly string[]): readonly string[] {
+  const weight = (name: string): number => (name === primary ? 2 : entitled.includes(name) ? 1 : 0);
+  return [...members].sort((a, b) => weight(a) - weight(b));
+}
+
+function describe(world: World, todo: readonly string[]): string {
+  const lines = todo.map((name) => {
+    if (name !== world.primary) return `restart ${name}. ${stopEffect(world, name)}`;
+    if (isAlone(world)) return `restart ${name} in place. ${ALONE_EFFECT}`;
+    return `move the primary away from ${name}, which restarts it. ${SWITCHOVER_EFFECT}`;
+  });
+  if (todo.includes(world.primary) && lowersLimits(world) && !isAlone(world)) {
+    lines.push('restart the standbys once the primary has the lower limits');
+  }
+  return `pgcm would ${lines.join('. Then it would ')}`;
+}
+
+function done({ operation }: World, member: string): Next {
+  const todo = operation.todo.filter((name) => name !== member);
+  return step('next', `${member} is back`, { todo, spared: '' });
+}
+
+function waitFor(world: World, member: string, what: string): Next {
+  const limit = reportOf(world, member) === undefined ? ABSENCE_LIMIT : RETURN_LIMIT;
+  return waitAtMost(world, limit, `${member} ${what}`);
+}
+
+function untilBack(world: World, member: string): Next {
+  if (streams(world, member) || member === world.primary) return done(world, member);
+  return failedStart(world, member) ?? waitFor(world, member, 'streams again');
+}
+
+/** Goes back to the last working settings if the member does not start. */
+function failedStart(world: World, member: string): Next | undefined {
+  const { state, problem } = reportOf(world, member) ?? {};
+  if (state !== 'stopped' || problem === undefined) return undefined;
+  const { spec, operation } = world;
+  const restored = withWorking(spec, operation.settings);
+  const changes = describeChanges(spec, restored);
+  const why = `${member} does not start: ${problem}`;
+  if (changes.length === 0)
+    return end('stopped', `${why}. pgcm restarts no other member, and keeps trying this one`);
+  const text = `${why}. pgcm has restored the last working settings (${changes.join('; ')}), and starts it with them`;
+  return end('undone', text, { ...restored, revision: spec.revision + 1 });
+}

@@ -1,0 +1,19 @@
+import { untilMoved } from '../phases.js';
+import { end, step, type Planner } from '../planning.js';
+
+/** `pgcm failover --at TIME`. */
+export const switchover: Planner = {
+  begin({ operation, primary }) {
+    if (operation.members.includes(primary)) return end('done', `${primary} is already the primary`);
+    return step('move', '', { from: primary });
+  },
+
+  move(world) {
+    const [wanted = ''] = world.operation.members;
+    const next = untilMoved(world, wanted);
+    if (next !== undefined) return next;
+    return wanted === '' || wanted === world.primary
+      ? end('done', `${world.primary} is the primary now`)
+      : end('stopped', `${world.primary} has become the primary instead of ${wanted}. See: pgcm history`);
+  },
+};

@@ -1,0 +1,52 @@
+import type { Milliseconds } from '../domain/time.js';
+import { end, step, successors, wait, waitAtMost, type Next, type World } from './planning.js';
+
+/** The parts that several operations have in common. Each returns undefined when its work is done. */
+
+/** How long another standby may take to become synchronous. */
+const SYNC_LIMIT: Milliseconds = 30_000;
+
+/** Waits until commits no longer depend on the spared standby, unless no other one can replace it. */
+export function untilSpared(world: World): Next | undefined {
+  const { operation, entitled, waited } = world;
+  const { spared } = operation;
+  const canBeReplaced = successors(world, spared).some((name) => !entitled.includes(name));
+  if (!entitled.includes(spared) || !canBeReplaced || waited >= SYNC_LIMIT) return undefined;
+  return wait(`another standby is synchronous instead of ${spared}`);
+}
+
+/**
+ * Moves the primary away from `operation.from`. A failover serves as well.
+ * @param wanted the new primary, or '' for any
+ */
+export function untilMoved(world: World, wanted = ''): Next | undefined {
+  const { operation, primary, entitled } = world;
+  const { phase, from, failure } = operation;
+  if (primary !== from) return undefined;
+  if (failure !== '') return end('stopped', `the primary is still ${from}: ${failure}`);
+  const to = wanted || successors(world).find((name) => entitled.includes(name));
+  if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted');
+  // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
+  if (to === operation.to) return { kind: 'switchover', to };
+  return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, { to });
+}
+
+export const SWITCHOVER_EFFECT =
+  'Pooled clients wait for a moment, and clients of the session endpoint must reconnect once';
+
+/** What it means for clients if this standby stops. */
+export function stopEffect(world: World, member: string): string {
+  if (successors(world, member).length > 0)
+    return 'Its readers leave first, and other clients notice nothing';
+  return world.isStrict
+    ? 'Commits wait until it is back, because sync-mode is strict and no other standby can confirm them'
+    : 'Until it is back, commits are only on the primary, and no failover is possible';
+}
+
+/** Refuses to take the last standby away for long if commits would wait, unless the command has --force. */
+export function refuseLastStandby(world: World, member: string): Next | undefined {
+  const blocks = world.isStrict && world.entitled.includes(member) && successors(world, member).length === 0;
+  if (!blocks || world.operation.flags.includes('force')) return undefined;
+  const advice = 'Add a standby, or run `pgcm config set sync-mode=async` first, or accept this with --force';
+  return end('refused', `all commits would wait for ${member}, because sync-mode is strict. ${advice}`);
+}

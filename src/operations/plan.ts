@@ -1,0 +1,81 @@
+import type { Milliseconds } from '../domain/time.js';
+import { configure } from './kinds/configure.js';
+import { maintain } from './kinds/maintain.js';
+import { rebuild } from './kinds/rebuild.js';
+import { reload } from './kinds/reload.js';
+import { restart } from './kinds/restart.js';
+import { switchover } from './kinds/switchover.js';
+import { answerOf, end, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
+import type { Next, Planner, World } from './planning.js';
+
+/** To add an operation, write one file in kinds/, and add it here. */
+const planners: Readonly<Record<string, Planner | undefined>> = {
+  configure,
+  maintain,
+  rebuild,
+  reload,
+  restart,
+  switchover,
+};
+
+/** An operation for the night must not begin in the morning, because the cluster was down or busy. */
+const LATEST_START: Milliseconds = 30 * 60_000;
+
+/** Long enough for a member to restart its pgcm, and to validate a configuration. */
+const ANSWER_LIMIT: Milliseconds = 60_000;
+
+const PRIMARY_LIMIT: Milliseconds = 120_000;
+
+/** Chooses the next step of an operation. It depends only on `world`, so any member can continue at any time. */
+export function plan(world: World): Next {
+  const { operation, primary, maintenance } = world;
+  const hasBegun = operation.phase !== '';
+  if (operation.isCancelled) {
+    return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
+  }
+  if (maintenance) {
+    return end(
+      hasBegun ? 'stopped' : 'refused',
+      'maintenance mode is on. To end it, run: pgcm maintenance off',
+    );
+  }
+  if (!hasBegun) return start(world);
+  const phase = planners[operation.kind]?.[operation.phase];
+  if (phase === undefined)
+    return end('stopped', 'a newer pgcm has begun this operation. Upgrade all members');
+  const silent = operation.orders
+    .filter(({ kind, member }) => ['look', 'check', 'reload'].includes(kind) && !answerOf(world, member))
+    .map(({ member }) => member);
+  if (silent.length > 0) return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`);
+  // A failover has priority. But new settings may be all that a primary needs to start.
+  if (primary === '' && operation.kind !== 'configure') return withoutPrimary(world, phase);
+  return phase(world);
+}
+
+/** While there is no primary, an operation may end, but takes no other step. */
+function withoutPrimary(world: World, phase: Planner[string]): Next {
+  const next = world.operation.phase === 'begin' ? undefined : phase(world);
+  return next?.kind === 'end' && next.result === 'undone'
+    ? next
+    : waitAtMost(world, PRIMARY_LIMIT, 'the cluster has a primary');
+}
+
+function start(world: World): Next {
+  const { operation, members, late } = world;
+  if (planners[operation.kind] === undefined) {
+    return end(
+      'refused',
+      `the pgcm that runs operations does not know "${operation.kind}". Upgrade all members`,
+    );
+  }
+  if (late > LATEST_START) {
+    return end('refused', 'it could not begin within 30 minutes of its time. Request it again');
+  }
+  const unknown = operation.members.filter((name) => !members.includes(name));
+  if (unknown.length > 0) {
+    return end('refused', `the cluster has no member ${named(unknown)}. Its members are ${named(members)}`);
+  }
+  const old = members.filter((name) => reportOf(world, name)?.obeys === undefined && reportOf(world, name));
+  if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
+  return step('begin', '', { orders: orders(world, 'look', present(world)) });
+}

@@ -1,0 +1,124 @@
+import type { MemberReport } from '../domain/coordination.js';
+import type { Answer, Operation, Order, OrderKind, Progress, Result } from '../domain/operation.js';
+import { isPromotable, memberIn, type Spec } from '../domain/spec.js';
+import type { Milliseconds } from '../domain/time.js';
+
+/** Everything that a planner knows. */
+export interface World {
+  readonly operation: Operation;
+  readonly spec: Spec;
+  readonly members: readonly string[];
+  readonly reports: readonly MemberReport[];
+  /** The primary, or '' unless it works. */
+  readonly primary: string;
+  /** The standbys that may be promoted. */
+  readonly entitled: readonly string[];
+  readonly isStrict: boolean;
+  /** Whether the whole cluster is in maintenance mode. */
+  readonly maintenance: boolean;
+  /** The time since the last step of the operation. */
+  readonly waited: Milliseconds;
+  /** The time by which the operation is overdue. */
+  readonly late: Milliseconds;
+}
+
+export type Next =
+  | { readonly kind: 'wait'; readonly what: string }
+  | {
+      readonly kind: 'step';
+      /** Empty if the step is of no interest to the administrator. */
+      readonly text: string;
+      /** With `kind`, another planner continues the operation. */
+      readonly change: Partial<Progress & Pick<Operation, 'kind' | 'flags' | 'members'>>;
+      readonly spec?: Spec;
+    }
+  | { readonly kind: 'switchover'; readonly to: string }
+  | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
+
+/**
+ * One function for each phase. A phase begins when all orders of the kinds look, check and reload are answered. The first
+ * phase, `begin`, has such an answer from each member that is present.
+ */
+export type Planner = Readonly<Record<string, (world: World) => Next>> & { begin(world: World): Next };
+
+export const wait = (what: string): Next => ({ kind: 'wait', what });
+
+export const end = (result: Result, message: string, spec?: Spec): Next =>
+  spec === undefined ? { kind: 'end', result, message } : { kind: 'end', result, message, spec };
+
+/** Goes to a phase. Earlier orders end. */
+export function step(phase: string, text: string, change: Partial<Progress> = {}, spec?: Spec): Next {
+  const next = { kind: 'step', text, change: { phase, orders: [], ...change } } as const;
+  return spec === undefined ? next : { ...next, spec };
+}
+
+export function waitAtMost(world: World, limit: Milliseconds, what: string): Next {
+  if (world.waited < limit) return wait(what);
+  return end('stopped', `pgcm has waited in vain until ${what}. To see why, run: pgcm status`);
+}
+
+/** `steps` grows with each step, so no two orders of an operation get the same id. */
+export function orders({ operation }: World, kind: OrderKind, members: readonly string[]): readonly Order[] {
+  return members.map((member) => ({ id: `${operation.id}.${operation.steps.length}`, member, kind }));
+}
+
+export const has = ({ operation }: World, flag: string): boolean => operation.flags.includes(flag);
+
+export const reportOf = ({ reports }: World, member: string): MemberReport | undefined =>
+  reports.find(({ name }) => name === member);
+
+/** The answer to the member's current order. */
+export function answerOf(world: World, member: string): Answer | undefined {
+  const order = world.operation.orders.find((one) => one.member === member);
+  const answer = reportOf(world, member)?.answer;
+  return answer?.order === order?.id ? answer : undefined;
+}
+
+export const answers = (world: World): readonly (Answer & { readonly member: string })[] =>
+  world.operation.orders.flatMap(({ member }) => {
+    const answer = answerOf(world, member);
+    return answer === undefined ? [] : [{ ...answer, member }];
+  });
+
+/** The problems in the answers, with each text only once. Empty if there is none. */
+export function problems(world: World): string {
+  const failed = answers(world).filter(({ problem }) => problem !== '');
+  const where = (text: string): string =>
+    named(failed.filter(({ problem }) => problem === text).map(({ member }) => member));
+  return [...new Set(failed.map(({ problem }) => problem))]
+    .map((text) => `${where(text)}: ${text}`)
+    .join('. ');
+}
+
+export const named = (names: readonly string[]): string => names.join(', ');
+
+/** The members that are not in maintenance. */
+export const active = ({ members, spec }: World): readonly string[] =>
+  members.filter((name) => !memberIn(spec, name).maintenance);
+
+export const present = (world: World): readonly string[] =>
+  active(world).filter((name) => reportOf(world, name) !== undefined);
+
+/** Refuses to work on these members while one of them is away, unless the command has --force. */
+export function refuseAbsent(world: World, members: readonly string[]): Next | undefined {
+  const absent = members.filter((name) => reportOf(world, name) === undefined);
+  if (absent.length === 0 || has(world, 'force')) return undefined;
+  const advice = 'Start it there, or leave the member out with --force';
+  return end('refused', `pgcm supervise on ${named(absent)} is down, or cannot reach etcd. ${advice}`);
+}
+
+export function streams(world: World, member: string): boolean {
+  const report = reportOf(world, member);
+  return report?.state === 'standby' && report.streams;
+}
+
+/** The standbys that could take over, apart from `except`. */
+export function successors(world: World, except = ''): readonly string[] {
+  return world.members.filter(
+    (name) =>
+      name !== except &&
+      streams(world, name) &&
+      isPromotable(world.spec, name) &&
+      reportOf(world, name)?.unfit === undefined,
+  );
+}

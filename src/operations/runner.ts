@@ -1,0 +1,204 @@
+import type { Coordination, CoordinationStore } from '../domain/coordination.js';
+import { standbysOf } from '../domain/entitlement-plan.js';
+import type { Entitlement } from '../domain/entitlement.js';
+import { describeError } from '../domain/errors.js';
+import { events } from '../domain/events.js';
+import type { Log } from '../domain/log.js';
+import { running, unfinished } from '../domain/operation.js';
+import type { Journal, Leadership, Operation, OperationStore } from '../domain/operation.js';
+import { EMPTY_SPEC, type Spec } from '../domain/spec.js';
+import type { Milliseconds } from '../domain/time.js';
+import { monotonic } from '../util/clock.js';
+import { sleep, withEither } from '../util/deadline.js';
+import { LogOnce } from '../util/log-once.js';
+import type { Service } from '../util/service-group.js';
+import { WakeUp } from '../util/wake-up.js';
+import { plan } from './plan.js';
+import type { Next, World } from './planning.js';
+
+export interface RunnerOptions {
+  readonly member: string;
+  /** What this member knows from its watches of etcd. */
+  readonly shared: {
+    readonly coordination: Coordination | undefined;
+    readonly trusted: Entitlement | undefined;
+  };
+  readonly coordination: Pick<CoordinationStore, 'read'>;
+  readonly store: Pick<OperationStore, 'lead'>;
+  readonly journal: Pick<Journal, 'add' | 'addVersion'>;
+  /** Runs a switchover to its end. Resolves with the reason if it has failed, and otherwise with ''. */
+  readonly switchover: (to: string, flags: readonly string[]) => Promise<string>;
+  /** Whether the option sync-mode of this host is strict. */
+  readonly strict: boolean;
+  readonly log: Log;
+}
+
+/** Changes in etcd wake the runner. This interval only serves its time limits. */
+const INTERVAL: Milliseconds = 1_000;
+
+/** The wall clock can jump, so the runner does not sleep until a scheduled operation is due. */
+const SCHEDULE_INTERVAL: Milliseconds = 10_000;
+
+/** Carries out operations. Every member runs this service, but only the one with the lease acts. */
+export class OperationRunner implements Service {
+  readonly name = 'running operations';
+  readonly #options: RunnerOptions;
+  readonly #wake = new WakeUp();
+  readonly #problems = new LogOnce();
+  /** The step that the operation has reached, and when this member first saw it. */
+  #reached = { step: '', since: 0 };
+
+  constructor(options: RunnerOptions) {
+    this.#options = options;
+  }
+
+  /** Call this when something has changed in etcd. */
+  wake(): void {
+    if (unfinished(this.#options.shared.coordination?.operations).length > 0) this.#wake.now();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const known = this.#options.shared.coordination;
+      if (dueIn(known) !== undefined && known?.runner === undefined && known?.moves.length === 0) {
+        await this.#lead(signal).catch(async (error: unknown) => {
+          this.#warn('pgcm could not continue an operation, and tries again', error, signal);
+          await sleep(INTERVAL, signal);
+        });
+      }
+      await this.#wake.wait(this.#idleTime(), signal);
+    }
+  }
+
+  #idleTime(): Milliseconds | undefined {
+    const [first] = unfinished(this.#options.shared.coordination?.operations);
+    if (first === undefined) return undefined;
+    const left = Date.parse(first.at ?? first.requestedAt) - Date.now();
+    return left > 0 ? Math.min(left, SCHEDULE_INTERVAL) : INTERVAL;
+  }
+
+  async #lead(signal: AbortSignal): Promise<void> {
+    const { store, member } = this.#options;
+    const leadership = await store.lead(member, signal);
+    if (leadership === undefined) return;
+    try {
+      await withEither(signal, leadership.lost, async (on) => {
+        while (!on.aborted && (await this.#turn(leadership, on)));
+      });
+      this.#problems.settle('operation');
+    } finally {
+      // If this fails, the lease expires.
+      await leadership.release(new AbortController().signal).catch(() => undefined);
+    }
+  }
+
+  /** @returns false if no operation is due */
+  async #turn(leadership: Leadership, signal: AbortSignal): Promise<boolean> {
+    const { shared, coordination } = this.#options;
+    // Clients wait during a move, and every request to etcd costs them time.
+    if ((shared.coordination?.moves.length ?? 0) > 0)
+      return (await this.#wake.wait(INTERVAL, signal)) !== 'aborted';
+    this.#wake.clear();
+    const known = await coordination.read(signal);
+    const operation = dueIn(known);
+    if (operation === undefined) return false;
+    const next = plan(this.#world(operation, known));
+    const after = await this.#carryOut(operation, next, signal);
+    const spec = 'spec' in next ? next.spec : undefined;
+    if (after !== operation) {
+      await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
+      await leadership.write(operation, after, spec, signal);
+    }
+    if (next.kind === 'wait') await this.#wake.wait(INTERVAL, signal);
+    return true;
+  }
+
+  #world(operation: Operation, known: Coordination): World {
+    const { shared, strict } = this.#options;
+    const { trusted: record } = shared;
+    const { spec = EMPTY_SPEC, members, reports, maintenance } = known;
+    const step = `${operation.id} ${operation.steps.length}`;
+    if (step !== this.#reached.step) this.#reached = { step, since: monotonic() };
+    const works = reports.some(
+      ({ name, primaryOf }) => name === record?.primary && primaryOf === record.timeline,
+    );
+    return {
+      ...{ operation, spec, reports, maintenance, members: members.map(({ name }) => name) },
+      primary: works ? (record?.primary ?? '') : '',
+      entitled: record === undefined ? [] : standbysOf(record, record.primary),
+      isStrict: spec.syncMode === undefined ? strict : spec.syncMode === 'strict',
+      waited: monotonic() - this.#reached.since,
+      late: operation.at === undefined ? 0 : Date.now() - Date.parse(operation.at),
+    };
+  }
+
+  /** @returns the operation after this step */
+  async #carryOut(operation: Operation, next: Next, signal: AbortSignal): Promise<Operation> {
+    const { log, switchover } = this.#options;
+    const fields = { id: operation.id, operation: operation.summary };
+    switch (next.kind) {
+      case 'wait':
+        return next.what === operation.waitsFor ? operation : { ...operation, waitsFor: next.what };
+      case 'step':
+        if (next.text !== '') log.info(events.operationStep, fields, next.text);
+        return { ...operation, ...next.change, steps: [...operation.steps, next.text], waitsFor: '' };
+      case 'switchover': {
+        // A switchover must not stop halfway, so it goes on if this process ends.
+        const failure = await unlessAborted(switchover(next.to, operation.flags), signal);
+        // The planner reads `failure` only if it finds the old primary.
+        return { ...operation, failure: failure || 'it has moved back', steps: [...operation.steps, ''] };
+      }
+      case 'end': {
+        const { result, message } = next;
+        log[result === 'done' ? 'info' : 'warn'](events.operationEnd, { ...fields, result }, message);
+        return { ...operation, orders: [], waitsFor: '', outcome: { result, message } };
+      }
+    }
+  }
+
+  /** The history comes first, so that a crash leaves no gap in it. Without it, the operation still goes on. */
+  async #record(operation: Operation, spec: Spec | undefined, signal: AbortSignal): Promise<void> {
+    const { journal } = this.#options;
+    const { id, kind, by, summary, requestedAt, outcome, flags } = operation;
+    try {
+      if (spec !== undefined) {
+        const why = outcome?.result === 'undone' ? `undoing: ${summary}` : summary;
+        await journal.addVersion({ at: new Date().toISOString(), by, summary: why, spec }, signal);
+      }
+      if (outcome === undefined || flags.includes('dry-run')) return;
+      const at = operation.at ?? requestedAt;
+      const elapsed = Math.max(0, Date.now() - Date.parse(at));
+      await journal.add(
+        { id, kind, by, text: summary, outcome, elapsed, at: elapsed > 0 ? at : requestedAt },
+        signal,
+      );
+    } catch (error) {
+      this.#warn('pgcm could not add an operation to the history', error, signal);
+    }
+  }
+
+  #warn(text: string, thrown: unknown, signal: AbortSignal): void {
+    const error = describeError(thrown);
+    if (!signal.aborted && this.#problems.isNew('operation', error)) {
+      this.#options.log.warn(events.operationError, { error }, text);
+    }
+  }
+}
+
+/** The operation to work on. One that is cancelled ends at once, even while another runs. */
+function dueIn(known: Coordination | undefined): Operation | undefined {
+  const open = unfinished(known?.operations);
+  return (
+    open.find(({ isCancelled }) => isCancelled) ??
+    running(open) ??
+    open.find(({ at }) => at === undefined || Date.parse(at) <= Date.now())
+  );
+}
+
+function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const onAbort = (): void => reject(signal.reason as Error);
+    signal.addEventListener('abort', onAbort, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort));
+  });
+}

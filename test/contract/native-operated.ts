@@ -1,0 +1,32 @@
+import assert from 'node:assert/strict';
+import { NativeCluster } from './native-cluster.js';
+import { NativeMember } from './native-member.js';
+import { startPgBouncer } from './pgbouncer-server.js';
+
+export interface OperatedCluster {
+  readonly cluster: NativeCluster;
+  remove(): Promise<void>;
+}
+
+/** Three members with all that a switchover needs: each has a PgBouncer to pause, and knows the others. */
+export async function operatedCluster(): Promise<OperatedCluster> {
+  const cluster = await NativeCluster.prepare();
+  const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
+  for (const [number, { folder, port }] of bouncers.entries()) {
+    const settings = {
+      ...{ 'pgbouncer-socket-dir': [folder], 'pgbouncer-port': port, 'pgbouncer-password': 'secret' },
+      'failover-api-endpoints': [0, 1, 2].map((one) => `${cluster.addressOf(one)}:8080`),
+      // Other test files share the processors.
+      'health-check-timeout': '20s',
+    };
+    cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${number + 1}`);
+  }
+  assert.equal((await cluster.member('pg01').pgcm('create')).status, 0);
+  for (const member of cluster.members) member.start();
+  await cluster.isComplete();
+  const remove = async (): Promise<void> => {
+    await cluster.remove();
+    await Promise.all(bouncers.map((bouncer) => bouncer.stop()));
+  };
+  return { cluster, remove };
+}

@@ -1,0 +1,174 @@
+import assert from 'node:assert/strict';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import {
+  newOperation,
+  type Answer,
+  type Operation,
+  type Outcome,
+  type Request,
+} from '../../src/domain/operation.js';
+import { configurationOf, EMPTY_SPEC, memberIn, rankOf, type Spec } from '../../src/domain/spec.js';
+import { plan } from '../../src/operations/plan.js';
+import type { World } from '../../src/operations/planning.js';
+
+interface Member {
+  readonly name: string;
+  /** For how many more turns the host is off, or PostgreSQL is stopped. */
+  off: number;
+  stopped: number;
+  /** The max_connections in use. */
+  limit: number;
+  answer?: Answer | undefined;
+  readonly used: Set<string>;
+}
+
+/** Members that react to the real planner, one turn at a time. */
+export class SimulatedCluster {
+  spec: Spec = EMPTY_SPEC;
+  late = 0;
+  /** This member rejects every setting when it tries it. */
+  failsOn = '';
+  turns = 0;
+  readonly actions: string[] = [];
+  readonly harms: string[] = [];
+  readonly #members: Member[];
+  #primary = 'a';
+  #sync: string;
+  #operation!: Operation;
+
+  constructor(names = ['a', 'b', 'c']) {
+    this.#members = names.map((name) => ({ name, off: 0, stopped: 0, limit: 100, used: new Set() }));
+    this.#sync = names[1] ?? '';
+  }
+
+  get limits(): readonly number[] {
+    return this.#members.map(({ limit }) => limit);
+  }
+
+  everUsed(name: string): readonly string[] {
+    return [...this.#member(name).used];
+  }
+
+  run(request: Partial<Request>, fault?: { readonly turn: number; readonly host: string }): Outcome {
+    const blank = { id: 'x', kind: '', summary: '', by: '', requestedAt: '', members: [], flags: [] };
+    this.#operation = newOperation({ ...blank, at: undefined, proposal: undefined, ...request });
+    for (let waited = 0; this.turns < 2_000; this.turns += 1) {
+      if (this.turns === fault?.turn) Object.assign(this.#member(fault.host), { off: 5, stopped: 1 });
+      const next = plan(this.#world(waited));
+      waited = next.kind === 'wait' ? waited + 1_000 : 0;
+      if ('spec' in next) this.spec = next.spec;
+      if (next.kind === 'end') return next;
+      const { steps } = this.#operation;
+      if (next.kind === 'step')
+        this.#operation = { ...this.#operation, ...next.change, steps: [...steps, next.text] };
+      if (next.kind === 'switchover') this.#switchOver(next.to);
+      for (const member of this.#members) this.#act(member);
+      this.#chooseRoles();
+    }
+    return assert.fail(`the operation does not end in phase ${this.#operation.phase}`);
+  }
+
+  #member(name: string): Member {
+    return this.#members.find((one) => one.name === name) ?? assert.fail(name);
+  }
+
+  #isUp(name: string): boolean {
+    return this.#members.some((one) => one.name === name && one.off === 0 && one.stopped === 0);
+  }
+
+  #wanted({ name }: Member): Readonly<Record<string, string>> {
+    const { trying, proposal = this.spec } = this.#operation;
+    return configurationOf(trying.includes(name) ? proposal : this.spec, name).settings;
+  }
+
+  #configured(member: Member): number {
+    return Number(this.#wanted(member)['max_connections'] ?? 100);
+  }
+
+  #act(member: Member): void {
+    if (member.off > 0) {
+      member.off -= 1;
+      return;
+    }
+    for (const name of Object.keys(this.#wanted(member))) member.used.add(name);
+    if (member.stopped > 0 && (member.stopped -= 1) === 0) {
+      member.limit = Math.max(this.#configured(member), this.#member(this.#primary).limit);
+    }
+    const order = this.#operation.orders.find((one) => one.member === member.name);
+    if (order === undefined || order.id === member.answer?.order) return;
+    const isPrimary = member.name === this.#primary;
+    if (order.kind.startsWith('restart') || order.kind === 'rebuild') {
+      if (
+        !this.#isUp(this.#primary) ||
+        member.stopped > 0 ||
+        isPrimary !== (order.kind === 'restart-primary')
+      )
+        return;
+      const others = this.#members.filter(({ name }) => name !== member.name && name !== this.#primary);
+      if (member.name === this.#sync && others.every(({ name }) => this.#isUp(name)) && others.length > 0) {
+        this.harms.push(`commits wait for ${member.name}`);
+      }
+      this.actions.push(`${order.kind} ${member.name}`);
+      member.stopped = 2;
+    }
+    const difference = member.stopped > 0 ? 0 : this.#configured(member) - member.limit;
+    const hasFailed = member.name === this.failsOn && this.#operation.trying.includes(member.name);
+    member.answer = {
+      ...{ order: order.id, revision: 0, isOldProgram: false, problem: hasFailed ? 'it has failed' : '' },
+      ...{
+        pending: difference > 0 ? ['max_connections'] : [],
+        lowered: difference < 0 ? ['max_connections'] : [],
+      },
+    };
+  }
+
+  #switchOver(to: string): void {
+    this.actions.push(`switchover ${to}`);
+    this.#member(this.#primary).stopped = 2;
+    this.#promote(to);
+  }
+
+  #promote(to: string): void {
+    const member = this.#member(to);
+    if (this.#operation.lowers && this.#operation.to === to) member.limit = this.#configured(member);
+    [this.#primary, this.#sync] = [to, ''];
+  }
+
+  #chooseRoles(): void {
+    if (!this.#isUp(this.#primary)) {
+      if (this.#isUp(this.#sync)) this.#promote(this.#sync);
+      return;
+    }
+    const rank = (name: string): number | undefined =>
+      rankOf(this.spec, name, this.#primary, this.#operation.spared);
+    const names = [this.#sync, ...this.#members.map(({ name }) => name)];
+    const fit = names.filter(
+      (name) => name !== this.#primary && this.#isUp(name) && rank(name) !== undefined,
+    );
+    this.#sync = fit.sort((a, b) => (rank(a) ?? 0) - (rank(b) ?? 0))[0] ?? '';
+  }
+
+  #world(waited: number): World {
+    const reports = this.#members
+      .filter(({ off }) => off === 0)
+      .map(({ name, stopped, answer }) => {
+        const state = stopped > 0 ? 'stopped' : name === this.#primary ? 'primary' : 'standby';
+        const readers = memberIn(this.spec, name).maintenance ? 'gone' : 'welcome';
+        return { name, state, answer, readers, streams: state === 'standby', obeys: true } as MemberReport;
+      });
+    return {
+      ...{
+        operation: this.#operation,
+        spec: this.spec,
+        reports,
+        waited,
+        late: this.late,
+        maintenance: false,
+      },
+      members: this.#members.map(({ name }) => name),
+      primary: this.#isUp(this.#primary) ? this.#primary : '',
+      entitled: this.#sync === '' ? [] : [this.#sync],
+      isStrict: this.spec.syncMode === 'strict',
+    };
+  }
+}

@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { EMPTY_SPEC, withMember } from '../../src/domain/spec.js';
+import { SimulatedCluster } from '../fakes/operated-cluster.js';
+
+const proposal = (settings: Record<string, string>) => ({ ...EMPTY_SPEC, settings });
+
+describe('the planner of operations', () => {
+  it('restarts the standby that matters least first, and never one that commits wait for', () => {
+    const cluster = new SimulatedCluster();
+    assert.equal(cluster.run({ kind: 'restart' }).result, 'done');
+    assert.deepEqual(cluster.actions, ['restart c', 'restart b', 'switchover c']);
+    assert.deepEqual(cluster.harms, []);
+  });
+
+  it('tries a setting on the standbys before the primary, and takes it back if that fails', () => {
+    const cluster = new SimulatedCluster();
+    cluster.failsOn = 'c';
+    const { result, message } = cluster.run({ kind: 'configure', proposal: proposal({ work_mem: '8MB' }) });
+    assert.deepEqual([result, cluster.spec.settings, cluster.everUsed('a')], ['undone', {}, []]);
+    assert.match(message, /^c: it has failed/);
+  });
+
+  it('refuses a proposal for a spec that has changed meanwhile', () => {
+    const cluster = new SimulatedCluster();
+    cluster.spec = { ...EMPTY_SPEC, revision: 1 };
+    assert.equal(
+      cluster.run({ kind: 'configure', proposal: proposal({ work_mem: '8MB' }) }).result,
+      'refused',
+    );
+  });
+
+  it('refuses what would block commits, or leave no primary, unless it is forced', () => {
+    const alone = (): SimulatedCluster => {
+      const cluster = new SimulatedCluster(['a', 'b']);
+      cluster.spec = { ...EMPTY_SPEC, syncMode: 'strict' };
+      return cluster;
+    };
+    for (const request of [
+      { kind: 'rebuild', members: ['b'] },
+      { kind: 'maintain', members: ['b'] },
+      { kind: 'maintain', members: ['a'] },
+      { kind: 'configure', proposal: withMember(alone().spec, 'b', { priority: 0 }) },
+    ]) {
+      assert.match(alone().run(request).message, /all commits would wait/, request.kind);
+      assert.equal(alone().run({ ...request, flags: ['force'] }).result, 'done', request.kind);
+    }
+    assert.match(new SimulatedCluster(['a']).run({ kind: 'restart' }).message, /no standby can take over/);
+    assert.equal(new SimulatedCluster(['a']).run({ kind: 'restart', flags: ['force'] }).result, 'done');
+  });
+
+  it('does not begin an operation long after its time', () => {
+    const cluster = new SimulatedCluster();
+    cluster.late = 3_600_000;
+    assert.equal(cluster.run({ kind: 'restart' }).result, 'refused');
+    assert.deepEqual(cluster.actions, []);
+  });
+
+  const requests = [
+    { kind: 'restart' },
+    { kind: 'reload' },
+    { kind: 'switchover' },
+    { kind: 'rebuild', members: ['b'] },
+    { kind: 'maintain', members: ['a'] },
+    { kind: 'maintain', members: ['b'] },
+    { kind: 'configure', proposal: proposal({ max_connections: '200' }), flags: ['restart'] },
+    { kind: 'configure', proposal: proposal({ max_connections: '50' }), flags: ['restart'] },
+  ];
+
+  it('changes nothing in a dry run', () => {
+    // `pgcm failover` makes its dry run itself.
+    for (const request of requests.filter(({ kind }) => kind !== 'switchover')) {
+      const cluster = new SimulatedCluster();
+      assert.equal(cluster.run({ ...request, flags: ['dry-run'] }).result, 'done');
+      assert.deepEqual([cluster.actions, cluster.spec], [[], EMPTY_SPEC]);
+    }
+  });
+
+  for (const request of requests) {
+    const name = `${request.kind} ${JSON.stringify(request.members ?? request.proposal?.settings ?? '')}`;
+
+    it(`${name}: ends, and harms nobody, whichever host fails at whichever moment`, () => {
+      const whole = new SimulatedCluster();
+      assert.equal(whole.run(request).result, 'done');
+      const limit = Number(request.proposal?.settings['max_connections'] ?? 100);
+      assert.deepEqual(whole.limits, [limit, limit, limit]);
+      for (let turn = 0; turn <= whole.turns; turn += 1) {
+        for (const host of ['a', 'b', 'c']) {
+          const cluster = new SimulatedCluster();
+          const { result, message } = cluster.run(request, { turn, host });
+          const what = `${host} fails at turn ${turn}: ${result}: ${message}`;
+          assert.deepEqual(cluster.harms, [], what);
+          assert.ok(cluster.actions.filter((one) => one.startsWith('switchover')).length <= 1, what);
+          // Only an operation whose own member has become the primary may fail to finish.
+          if (result !== 'done' && result !== 'refused')
+            assert.match(message, /has become the primary/, what);
+          if (result === 'done') assert.deepEqual(cluster.limits, [limit, limit, limit], what);
+        }
+      }
+    });
+  }
+});

@@ -1,0 +1,81 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { parse } from 'smol-toml';
+import { assignment, withAttribute, withSetting } from '../../src/cli/operations/spec-edits.js';
+import { specFrom, specText } from '../../src/cli/operations/spec-text.js';
+import { switchoverArguments, switchoverFlags } from '../../src/cli/operations/switchover-flags.js';
+import { parseTime } from '../../src/cli/operations/time.js';
+import { describeChanges } from '../../src/domain/spec-changes.js';
+import { mistakesIn } from '../../src/domain/spec-rules.js';
+import { EMPTY_SPEC, END_OF_OWN_RULES, withMember } from '../../src/domain/spec.js';
+import { withRules } from '../../src/postgres/server/spec-files.js';
+
+describe('what an administrator types about the spec', () => {
+  it('survives the way through the editor', () => {
+    let spec = withSetting(EMPTY_SPEC, '', 'auto_explain.log_format', `a "b" \\ 'c' # ö`);
+    spec = withSetting(withSetting(spec, '', 'hba', 'host "a b" all all md5'), '', 'sync-mode', 'strict');
+    spec = withAttribute(withSetting(spec, 'db.example', 'work_mem', ''), 'db.example', 'readers', 'OFF');
+    spec = withMember(spec, 'pg02', { maintenance: true });
+    assert.deepEqual(describeChanges(spec, specFrom(parse(specText(spec, ['pg01'])), spec)), []);
+  });
+
+  it('may be written as in postgresql.conf', () => {
+    assert.deepEqual(assignment(`search_path = 'a, ''b'''`), ['search_path', `a, 'b'`]);
+    const edited = parse('[settings]\nauto_explain.log_analyze = true\nmax_connections = 90');
+    assert.deepEqual(specFrom(edited, EMPTY_SPEC).settings, {
+      'auto_explain.log_analyze': 'on',
+      max_connections: '90',
+    });
+  });
+
+  it('is refused if it could break pgcm, or become a second line', () => {
+    for (const [member, name, value, why] of [
+      ['', 'fsync', 'off', /failover is safe/],
+      ['', 'port', '1', /finds and reaches/],
+      ['', 'include', '/etc/passwd', /no setting/],
+      ['', 'work_mem', "1'\nfsync = off", /one line/],
+      ['', 'max_wal_senders', '1', /at least 6/],
+      ['a', 'max_connections', '50', /same on all members/],
+      ['', 'hba', 'include /etc/passwd', /is no rule/],
+      ['', 'hba', 'host all all all \\', /one line/],
+    ] as const) {
+      assert.match(mistakesIn(withSetting(EMPTY_SPEC, member, name, value), ['a', 'b', 'c']).join(), why);
+    }
+    assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence-timeout', '5s'), /option of each host/);
+    assert.throws(() => withAttribute(EMPTY_SPEC, 'a', 'priority', '101'), /priority/);
+  });
+});
+
+describe('the rules of the spec in pg_hba.conf', () => {
+  it("come first, after those of a takeover, and leave the site's bytes alone", () => {
+    for (const head of ['', `host a a all md5\r\n${END_OF_OWN_RULES}\r\n`]) {
+      const text = `${head}# Gr\udcf6\udcdfe\r\nlocal all all peer`;
+      const changed = withRules(withRules(text, ['host old'], '\r\n'), ['host new'], '\r\n');
+      assert.match(changed.slice(head.length), /^#.*\r\nhost new\r\n#.*\r\n# Gr/);
+      assert.equal(withRules(changed, [], '\r\n'), text);
+    }
+  });
+});
+
+describe('--at', () => {
+  const now = new Date(2030, 0, 31, 12, 0);
+
+  it('takes a time of day for its next occurrence', () => {
+    assert.deepEqual(parseTime('3:00', now), new Date(2030, 1, 1, 3, 0));
+    assert.deepEqual(parseTime('12:30:10', now), new Date(2030, 0, 31, 12, 30, 10));
+    assert.deepEqual(parseTime('+1h30m', now), new Date(2030, 0, 31, 13, 30));
+    assert.deepEqual(parseTime('2030-03-01 03:00 +01:00', now), new Date('2030-03-01T02:00Z'));
+  });
+
+  it('refuses what is no time, or is over', () => {
+    for (const text of ['tonight', '25:00', '2030-02-30 03:00', '+5'])
+      assert.throws(() => parseTime(text, now), /not a time/);
+    assert.throws(() => parseTime('2030-01-30 03:00', now), /in the past/);
+  });
+
+  it('keeps the options of the switchover, and no others', () => {
+    const config = { 'quiet-timeout': 90_000, force: true, 'etcd-password': 'secret', to: 'pg02' };
+    const flags = [...switchoverFlags(config, Object.keys(config)), 'failover:config-file:x'];
+    assert.deepEqual([...switchoverArguments(flags)].sort(), ['--force=true', '--quiet-timeout=1m30s']);
+  });
+});

@@ -89,6 +89,11 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: ['systemd starts this command on a database host when a new host connects to port 8631.'],
     statuses: usual,
   },
+  'hand-over': {
+    summary: 'move the primary away when its host shuts down',
+    about: ['systemd runs this command at a shutdown, before anything of pgcm has stopped. On a standby, it does nothing.'],
+    statuses: usual,
+  },
   'stop-postgres': {
     summary: 'stop PostgreSQL cleanly when the host shuts down',
     about: [

@@ -3,16 +3,19 @@ import { PgcmError } from '../domain/errors.js';
 import { connectionString } from '../setup/database-host.js';
 import { requirePackage } from '../setup/installation.js';
 import { appSteps, databaseSteps } from '../setup/join.js';
+import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { parseToken } from '../setup/tokens.js';
+import { witnessSteps } from '../setup/witness.js';
 import type { Command } from './context.js';
 import { externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   requireRoot('join');
-  const { via, app, token } = config;
+  const { via, app, witness, token } = config;
+  if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
   if (via === '' || token === '') {
     const what = via === '' ? 'the name of a database host' : 'the token';
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
@@ -29,8 +32,9 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   await requirePackage(system, 'join');
   // This is the last systemd unit that `pgcm join` enables. If it is enabled, this host has already joined.
-  const last = app ? 'pgcm-renew.timer' : 'pgcm-join.socket';
-  if (await system.succeeds('systemctl', ['is-enabled', '--quiet', last])) {
+  const last = app || witness ? 'pgcm-renew.timer' : 'pgcm-join.socket';
+  const isOtherKind = !witness && (await system.exists(places.witness));
+  if (isOtherKind || (await system.succeeds('systemctl', ['is-enabled', '--quiet', last]))) {
     throw new PgcmError(
       'refused',
       `${host.name} already belongs to a cluster. To leave this cluster, run: pgcm leave`,
@@ -39,13 +43,17 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   let survival = '';
-  const steps = app ? appSteps(given) : databaseSteps(given, (text) => (survival = text));
+  const steps = app ? appSteps(given) : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival = text));
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   if (config['dry-run']) {
     showPlan(steps, stdout);
     return 0;
   }
   await runSteps(steps, stdout);
+  if (witness) {
+    stdout.write(`\n${host.name} is a witness of the cluster now. ${survival}\n`);
+    return 0;
+  }
   stdout.write(await joinVip(host, system, signal));
   stdout.write(`
 ${host.name} belongs to the cluster now.

@@ -3,8 +3,10 @@ import { readSecrets } from '../setup/cluster-secrets.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import { handBackSteps, isLastHost, type HandBack } from '../setup/hand-back/steps.js';
 import { leaveSteps } from '../setup/leave.js';
+import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
+import { witnessLeaveSteps } from '../setup/witness.js';
 import type { Command, Output } from './context.js';
 import { openEtcd } from './parts.js';
 import { memberName } from './native.js';
@@ -17,6 +19,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
   const system = new System(signal);
+  const isWitness = await system.exists(places.witness);
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
   try {
     const secrets = await readSecrets(system);
@@ -30,7 +33,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
       await handBack({ ...given, system, secrets, routeKey }, config['dry-run'], stdout);
       return 0;
     }
-    const steps = leaveSteps(given, data, system);
+    const steps = isWitness ? witnessLeaveSteps(given, system) : leaveSteps(given, data, system);
     if (config['dry-run']) {
       stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
       showPlan(steps, stdout);
@@ -40,11 +43,9 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   } finally {
     etcd.close();
   }
-  const rest =
-    data === ''
-      ? `To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`
-      : `The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
-  stdout.write(`\n${name} no longer belongs to the cluster. ${rest}\n`);
+  const revoke = ` To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`;
+  const rest = isWitness ? '' : data === '' ? revoke : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
+  stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
   return 0;
 };
 

@@ -1,6 +1,7 @@
 import { EtcdVipStore } from '../etcd/stores/vip-store.js';
 import type { Host } from '../setup/host.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
+import { places } from '../setup/places.js';
 import { renew, renewCertificate, replaceExpired } from '../setup/renew.js';
 import { System } from '../setup/system.js';
 import { followVip } from '../vip/follow.js';
@@ -21,6 +22,7 @@ export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout
   try {
     const isExternalEtcd = externalEtcdSettings(config) !== undefined;
     const given = { system, etcd, isExternalEtcd, host, log, say, signal };
+    if (await system.exists(places.witness)) return await renew({ ...given, isForced }).then(() => 0);
     // Neither part may keep the other from running.
     const outcomes = [
       ...(await Promise.allSettled([renew({ ...given, isForced })])),

@@ -32,6 +32,7 @@ export const allCommands: Commands = {
   renew: () => import('./renew.js'),
   'update-setup': () => import('./update-setup.js'),
   'join-service': () => import('./join-service.js'),
+  'hand-over': () => import('./hand-over.js'),
   'stop-postgres': () => import('./stop-postgres.js'),
   supervise: () => loadInSmallHeap(() => import('./supervise.js'), 'for-good'),
   proxy: () => loadInSmallHeap(() => import('./proxy.js'), 'while-loading'),

@@ -3,7 +3,9 @@ import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { withConnection, type PostgresOptions } from '../postgres/client/connection.js';
 import { findPostmaster } from '../postgres/server/processes.js';
+import { countReaders } from '../postgres/server/readers.js';
 import { stop } from '../postgres/server/stop.js';
+import { untilNoReaders } from '../setup/leave-readers.js';
 import type { Command } from './context.js';
 
 /** Together with the limit of the shutdown itself, this must stay below TimeoutStopSec in pgcm-shutdown.service. */
@@ -26,6 +28,11 @@ export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) 
     ...{ user: config['replication-user'], password: config['replication-password'] },
     timeout: config['postgres-timeout'],
   };
+  const [role] = await withConnection(local, local.timeout, signal, (connection) =>
+    connection.query('SELECT pg_is_in_recovery() AS standby'),
+  ).catch(() => []);
+  // supervise has stopped, so the proxies send the readers of this standby elsewhere.
+  if (role?.['standby'] === true) await untilNoReaders(() => countReaders(local, signal), signal);
   // Clients can still work during this checkpoint. During the one of the shutdown, they have no primary.
   await withConnection(local, CHECKPOINT_LIMIT, signal, (connection) => connection.query('CHECKPOINT')).catch(
     (error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`),

@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { hasCode } from '../domain/errors.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { md5Warning } from '../setup/md5-roles.js';
+import { places } from '../setup/places.js';
 import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { planUpdate, type FileUpdate } from '../setup/update/plan.js';
@@ -12,6 +13,10 @@ import { howToConnect, requireRoot, showPlan } from './setup.js';
 export const run: Command<'update-setup'> = async ({ config, signal, stdout }) => {
   requireRoot('update-setup');
   const system = new System(signal);
+  if (await system.exists(places.witness)) {
+    stdout.write(`${hostname()} is a witness, and is up to date.\n`);
+    return 0;
+  }
   const plan = await planUpdate(system, signal);
   const notes: string[] = [];
   const steps = await updateSteps({ plan, system, note: (text) => notes.push(`${text}\n`), signal });

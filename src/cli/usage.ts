@@ -18,7 +18,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
   },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
-  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service', 'stop-postgres'] },
+  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service', 'hand-over', 'stop-postgres'] },
 ];
 
 export interface Usage {
@@ -82,7 +82,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts'] },
   join: {
     examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
-    options: ['token', 'token-file', 'app', 'member-name', 'member-address', 'dry-run'],
+    options: ['token', 'token-file', 'app', 'witness', 'member-name', 'member-address', 'dry-run'],
   },
   'update-setup': { examples: ['pgcm update-setup --dry-run', 'pgcm update-setup'], options: ['dry-run'] },
   leave: { examples: ['pgcm leave --dry-run', 'pgcm leave'], options: ['dry-run'] },
@@ -111,5 +111,6 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   'join-service': { examples: ['pgcm join-service'], options: [] },
+  'hand-over': { examples: ['pgcm hand-over'], options: [] },
   'stop-postgres': { examples: ['runuser -u postgres -- pgcm stop-postgres'], options: [] },
 };

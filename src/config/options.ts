@@ -58,6 +58,7 @@ export const commandNames = [
   'renew',
   'update-setup',
   'join-service',
+  'hand-over',
   'stop-postgres',
 ] as const;
 
@@ -175,6 +176,14 @@ export const options = {
     explain:
       'With pgcm join: joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm ' +
       'token: the new token admits only application hosts.',
+  }),
+  witness: option({
+    kind: boolean(),
+    default: false,
+    commands: ['join'],
+    explain:
+      'Joins as a witness, which runs only etcd. With it, two database hosts survive the loss of any one host. ' +
+      'It needs the token for database hosts.',
   }),
   hosts: option({
     kind: integer(1, 1_000),
@@ -519,7 +528,7 @@ export const options = {
   'cluster-manager': option({
     kind: choice(...managerNames),
     default: 'pacemaker',
-    commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status', ...operating],
+    commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status', ...operating, 'hand-over'],
     explain:
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
@@ -547,7 +556,7 @@ export const options = {
   'member-name': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'vip'],
+    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'vip', 'hand-over'],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +
       "with pgcm's own agent. In such a cluster, the name must match the node name in Pacemaker. Defaults " +

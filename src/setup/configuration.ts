@@ -69,6 +69,15 @@ export function appHostConfig({ name }: Host, port: number, etcd: Settings): str
   ]);
 }
 
+export function witnessConfig({ name, address }: Host, etcd: Settings): string {
+  return [
+    '# Written by pgcm. This host is a witness: it runs only etcd.\n',
+    section('This host', { 'cluster-manager': 'native', 'member-name': name, 'member-address': address }),
+    section('etcd', etcd),
+    section('The failover API', api),
+  ].join('\n');
+}
+
 /** Replaces the addresses of etcd in a configuration file. Everything else stays as it is. */
 export function withEndpoints(config: string, endpoints: readonly string[]): string {
   return withList(config, 'etcd-endpoints', endpoints);

@@ -17,6 +17,8 @@ export const joinRequest = z.discriminatedUnion('kind', [
     etcd: version,
     /** Whether the new host understands `tree` in the answer. Version 0.1.0 does not. */
     wantsTree: z.boolean().optional(),
+    /** A witness runs only etcd. As a member of etcd, it has the rights of a database host. */
+    isWitness: z.boolean().optional(),
   }),
   z.object({ kind: z.literal('app'), id: z.string(), secret: z.string(), name, publicKey: pem }),
 ]);

@@ -112,7 +112,7 @@ async function admit(
   await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
     if (request.kind === 'database') {
       requireVersions(options, request);
-      tree = await readConfigTree(secrets.place, signal);
+      if (request.isWitness !== true) tree = await readConfigTree(secrets.place, signal);
     }
     await admitHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
   });
@@ -146,9 +146,9 @@ async function admit(
  */
 function requireVersions(
   { secrets, etcdVersion, isExternalEtcd }: JoinServiceOptions,
-  { name, postgres, etcd }: Extract<JoinRequest, { kind: 'database' }>,
+  { name, postgres, etcd, isWitness }: Extract<JoinRequest, { kind: 'database' }>,
 ): void {
-  if (!postgres.includes(secrets.postgres)) {
+  if (isWitness !== true && !postgres.includes(secrets.postgres)) {
     const found = postgres.length === 0 ? 'no PostgreSQL' : `PostgreSQL ${postgres.join(' and ')}`;
     throw new PgcmError(
       'refused',

@@ -26,7 +26,7 @@ export interface JoinOptions extends InitOptions {
   readonly token: Token;
 }
 
-async function askToJoin<T extends { readonly endpoints: readonly string[] }>(
+export async function askToJoin<T extends { readonly endpoints: readonly string[] }>(
   { via, token, host, system, signal, externalEtcd }: JoinOptions,
   request: object,
   answer: z.ZodType<T>,

@@ -32,7 +32,7 @@ export const stopBouncers = (system: System): Step => ({
 export async function stopSupervise(system: System): Promise<void> {
   await turnOff(system, 'pgcm-supervise', 'pgcm-join.socket');
   // Other units start these, and they may be missing from a host that was set up by hand.
-  for (const unit of ['pgcm-join.service', 'pgcm-shutdown.service']) {
+  for (const unit of ['pgcm-join.service', 'pgcm-hand-over.service', 'pgcm-shutdown.service']) {
     if (await system.isActive(unit)) await system.run('systemctl', ['stop', unit]);
   }
 }

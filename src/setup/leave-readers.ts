@@ -1,4 +1,4 @@
-import { haveLeft, READERS_QUERY } from '../domain/readers.js';
+import { haveLeft, READERS_QUERY, type Readers } from '../domain/readers.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { abortError, sleep } from '../util/deadline.js';
@@ -16,13 +16,19 @@ const INTERVAL: Milliseconds = 200;
 export async function untilReadersLeft(system: System, data: string, signal: AbortSignal): Promise<void> {
   const server = await runningIn(system, data);
   if (server === undefined) return;
+  const count = async (): Promise<Readers> => {
+    const [sessions = '0', oldest = ''] = (await sql(system, server, READERS_QUERY)).split('|');
+    return { sessions: Number(sessions), oldest: oldest === '' ? undefined : Number(oldest) };
+  };
+  await untilNoReaders(count, signal);
+}
+
+/** Waits until `count` shows that the readers have left, or fails. */
+export async function untilNoReaders(count: () => Promise<Readers>, signal: AbortSignal): Promise<void> {
   const began = monotonic();
   while (monotonic() - began < LIMIT) {
-    const [sessions = '0', oldest = ''] = (await sql(system, server, READERS_QUERY).catch(() => '0')).split(
-      '|',
-    );
-    const readers = { sessions: Number(sessions), oldest: oldest === '' ? undefined : Number(oldest) };
-    if (haveLeft(readers, monotonic() - began)) return;
+    const readers = await count().catch(() => undefined);
+    if (readers === undefined || haveLeft(readers, monotonic() - began)) return;
     if ((await sleep(INTERVAL, signal)) === 'aborted') throw abortError(signal, 'waiting for readers');
   }
 }

@@ -80,7 +80,7 @@ async function isNameInUse(given: LeaveOptions): Promise<boolean> {
  * @param data the path of the data directory, or '' on an application host
  */
 export function leaveSteps(given: LeaveOptions, data: string, system: System): readonly Step[] {
-  const { etcd, isExternalEtcd, signal } = given;
+  const { isExternalEtcd, signal } = given;
   const remove: Step = {
     what: 'delete the certificate, the passwords and the configuration of this host',
     run: async () => {
@@ -112,9 +112,20 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
         await stopPostgres(system, data);
       },
     },
+    { what: 'remove this host from etcd', run: () => leaveEtcd(given, system) },
+    remove,
     {
-      what: 'remove this host from etcd',
-      run: async () => {
+      what: `delete ${places.state}, and keep the data in ${data}`,
+      run: async (report) => {
+        const spooled = await deleteState(system);
+        if (spooled !== undefined) report(`${spooled}\n`);
+      },
+    },
+  ];
+}
+
+export async function leaveEtcd(given: LeaveOptions, system: System): Promise<void> {
+  const { etcd, isExternalEtcd, signal } = given;
         if (await wasRemoved(given, system)) {
           // Even a removed host has keys to delete, because its proxy has registered again.
           if (!(await isNameInUse(given))) await forget(given);
@@ -130,15 +141,4 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
         await turnOff(system, 'pgcm-etcd');
         // The old etcd data would prevent this host from joining the cluster again.
         await system.run('rm', ['-rf', `${places.etcdData}/member`]);
-      },
-    },
-    remove,
-    {
-      what: `delete ${places.state}, and keep the data in ${data}`,
-      run: async (report) => {
-        const spooled = await deleteState(system);
-        if (spooled !== undefined) report(`${spooled}\n`);
-      },
-    },
-  ];
 }

@@ -30,6 +30,8 @@ export const places = {
   bouncerPassword: `${folder}/pgbouncer-password`,
   /** The password of the role `app`, for libpq. */
   appPassfile: `${folder}/app.pgpass`,
+  /** Exists only on a witness. */
+  witness: `${folder}/witness`,
   etcdSettings: `${folder}/etcd.env`,
   /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
   reloadPending: '/run/pgcm-reload-pending',

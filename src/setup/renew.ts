@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import { EtcdAdmin } from '../etcd/admin.js';
@@ -102,6 +103,7 @@ export async function renewCertificate(given: Renewal): Promise<void> {
   // The file `places.reloadPending` means that the new certificate has not been loaded yet. If a reload below fails,
   // the file stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
+  if (await system.exists(places.witness)) return rm(places.reloadPending, { force: true });
   // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
   const reloads = [reloadBouncers(given), ...(authority === undefined ? [] : [reloadPostgres(system)])];
   for (const result of await Promise.allSettled(reloads))

@@ -108,6 +108,10 @@ export class System {
     await this.run('install', ['-d', '-o', user, '-g', group, '-m', mode.toString(8), path]);
   }
 
+  async exists(path: string): Promise<boolean> {
+    return (await ifExists(lstat(path))) !== undefined;
+  }
+
   isActive(unit: string): Promise<boolean> {
     return this.succeeds('systemctl', ['is-active', '--quiet', unit]);
   }

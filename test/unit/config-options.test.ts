@@ -66,6 +66,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'replace-certificate': 'true',
   at: '03:00',
   pending: 'true',
+  witness: 'true',
   restart: 'true',
   member: 'pg02',
   vip: '10.0.0.100',

@@ -90,7 +90,9 @@ describe('the planner of operations', () => {
           const { result, message } = cluster.run(request, { turn, host });
           const what = `${host} fails at turn ${turn}: ${result}: ${message}`;
           assert.deepEqual(cluster.harms, [], what);
-          assert.ok(cluster.actions.filter((one) => one.startsWith('switchover')).length <= 1, what);
+          // A failover can undo a lower limit, which then takes another switchover.
+          const most = limit < 100 ? 2 : 1;
+          assert.ok(cluster.actions.filter((one) => one.startsWith('switchover')).length <= most, what);
           // Only an operation whose own member has become the primary may fail to finish.
           if (result !== 'done' && result !== 'refused')
             assert.match(message, /has become the primary/, what);

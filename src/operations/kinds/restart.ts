@@ -83,6 +83,10 @@ export const restart: Planner = {
 
   verify(world) {
     const { operation, primary } = world;
+    // A failover has come first, and its promotion has kept the old limits.
+    if (operation.lowers && lowersLimits(world) && primary !== operation.to) {
+      return step('next', '', { todo: [primary], to: '', failure: '' });
+    }
     const again = needingRestart(world).filter((name) => name !== primary && scope(world).includes(name));
     if (operation.lowers && again.length > 0) {
       const text = `the primary has lower limits now, so ${named(again)} can use them after a restart`;

@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
+
+export const onlyInFullRun = 'it restarts and reboots a cluster of installed hosts many times';
+
+describe('operations on installed hosts, while pooled clients work', () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  before(async () => {
+    hosts = await bootReadmeHosts({ name: 't-operations', isInstalled: true });
+    await createCluster(hosts, () => undefined);
+    await untilWell(hosts, 'app1');
+    writers = await Writers.start(hosts, ['app1']);
+  });
+  after(() => hosts.end());
+
+  const pgcm = (words: string, on: ReadmeHost = 'pg02'): Promise<string> =>
+    hosts.check(on, `pgcm ${words}`, { timeoutMs: 300_000 });
+  const everywhere = (name: string): Promise<string[]> =>
+    Promise.all(
+      databaseHosts.map(async (host) =>
+        (await hosts.check(host, `cd / && runuser -u postgres -- psql -XAtc 'show ${name}'`)).trim(),
+      ),
+    );
+
+  it('an application host may look, but not change anything', async () => {
+    assert.match(await pgcm('config list', 'app1'), /^# Revision 0/);
+    await pgcm('history', 'app1');
+    const { status, stdout } = await hosts.run('app1', 'pgcm config set work_mem=8MB');
+    assert.equal(status, 3);
+    assert.match(stdout, /application host/);
+  });
+
+  it('settings and rules', async () => {
+    await pgcm(`config set work_mem=8MB hba='host all visitor all reject'`);
+    await pgcm('reload');
+    assert.deepEqual(await everywhere('work_mem'), ['8MB', '8MB', '8MB']);
+    const { status, stdout } = await hosts.run('pg01', `pgcm config set hba='host all all 10.0.0.4/32 reject'`);
+    assert.equal(status, 3);
+    assert.match(stdout, /logs in as pgcm_proxy from 10\.0\.0\.4/);
+    await pgcm('config rollback');
+    assert.deepEqual(await everywhere('work_mem'), ['4MB', '4MB', '4MB']);
+  });
+
+  it('a higher and a lower max_connections', async (t) => {
+    for (const value of ['150', '90']) {
+      t.diagnostic(await pgcm(`config set max_connections=${value} --restart`));
+      assert.deepEqual(await everywhere('max_connections'), [value, value, value]);
+      assert.equal(await sql(hosts, 'app1', 'show max_connections'), value);
+    }
+  });
+
+  it('a minor upgrade', async () => {
+    await untilWell(hosts, 'pg01');
+    const host = await targetOf(hosts, 'pg01');
+    await hosts.check(host, 'apt-get --yes install --reinstall postgresql-$(ls /usr/lib/postgresql)', { timeoutMs: 300_000 });
+    const says = async (): Promise<boolean> => (await hosts.run('pg01', 'pgcm status')).stdout.includes(`old version still runs on ${host}.`);
+    await eventually(says, { limit: 30_000, every: 500 });
+    assert.match(await pgcm('restart --pending'), new RegExp(`^Restarting ${host}\\b.*\\n(?:(?!Restarting|Moving).*\\n)*Done`));
+    await eventually(async () => !(await says()), { limit: 30_000, every: 500 });
+  });
+
+  it('a rebuild, a priority, maintenance, and a scheduled switchover', async (t) => {
+    await untilWell(hosts, 'pg01');
+    t.diagnostic(await pgcm(`rebuild ${await targetOf(hosts, 'pg01')}`));
+    await pgcm('member set pg03 priority=60 zone=east');
+    await untilWell(hosts, 'pg01');
+    const old = await primaryOf(hosts);
+    await pgcm(`maintenance on ${old}`);
+    assert.notEqual(await primaryOf(hosts), old);
+    await pgcm(`maintenance off ${old}`);
+    await untilWell(hosts, 'pg01');
+    const [, id = ''] = /pgcm cancel (\w+)/.exec(await pgcm(`failover --to ${old} --at +3s`)) ?? [];
+    await pgcm(`operations ${id}`);
+    assert.equal(await primaryOf(hosts), old);
+    t.diagnostic(await pgcm('history | head -n 40'));
+  });
+
+  it('a reboot of each host', async () => {
+    for (const host of databaseHosts) {
+      await untilWell(hosts, 'app1');
+      await hosts.off(host);
+      await writers.untilAllWrite();
+      await hosts.start(host);
+    }
+    await untilWell(hosts, 'app1');
+    assert.doesNotMatch(await pgcm('history'), /has replaced/);
+  });
+
+  it('no client has seen an error, and no row is lost', () => writers.stopAndCheck());
+
+  it('with a witness, two database hosts survive the loss of one', async () => {
+    await untilWell(hosts, 'app1');
+    const primary = await primaryOf(hosts);
+    const [witness, standby] = databaseHosts.filter((name) => name !== primary) as [ReadmeHost, ReadmeHost];
+    await pgcm('leave', witness);
+    const join = (await pgcm('token', primary)).trim();
+    assert.match(await hosts.check(witness, `${join} --witness`, { timeoutMs: 300_000 }), /survives the loss of any one host/);
+    await hosts.check(witness, 'pgcm renew --force && ! pidof postgres pgbouncer');
+    await untilWell(hosts, witness);
+    await hosts.kill(primary);
+    await eventually(async () => (await primaryOf(hosts).catch(() => primary)) === standby, { limit: 60_000, every: 500 });
+    await hosts.start(primary);
+    await untilWell(hosts, standby);
+    await pgcm('leave', witness);
+    assert.match((await hosts.run(standby, 'pgcm status')).stdout, /only 2 voting members/);
+  });
+});

@@ -6,7 +6,7 @@ import type { PostgresInspection } from '../domain/inspection.js';
 import type { NodeApi } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { manyListeners } from '../util/deadline.js';
-import type { NodeFacts } from './observe.js';
+import type { NodeFacts } from './node-facts.js';
 
 /** A standby of a native cluster whose `pgcm supervise` cannot be asked. A switchover may go ahead without it. */
 export interface Absence {

@@ -1,8 +1,10 @@
-import type { Member } from '../domain/cluster.js';
+import type { Member } from '../domain/topology.js';
 import type { WalSender } from '../domain/inspection.js';
-import type { Finding, PublishedMember } from '../domain/switchover.js';
+import type { PublishedMember } from '../domain/published-topology.js';
+import type { Finding } from '../domain/switchover.js';
 import { forbids } from './findings/finding.js';
-import { isNative, labelOf, topologyOf, valueOf, type Facts, type NodeFacts } from './observe.js';
+import type { NodeFacts } from './node-facts.js';
+import { isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';
 
 export interface MemberStatus {
   readonly name: string;

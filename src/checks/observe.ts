@@ -1,10 +1,9 @@
 import type { Checkup, EtcdAlarms } from '../domain/checkup.js';
-import type { Topology } from '../domain/cluster.js';
+import type { Topology } from '../domain/topology.js';
 import type { Coordination, CoordinationStore, MemberReport } from '../domain/coordination.js';
 import type { EntitlementReading, EntitlementStore } from '../domain/entitlement.js';
 import { describeError, hasCode } from '../domain/errors.js';
-import type { NodeInspection } from '../domain/inspection.js';
-import type { NodeApi, NodeHealth } from '../domain/node-api.js';
+import type { NodeApi } from '../domain/node-api.js';
 import type {
   FoundLock,
   HistoryListing,
@@ -17,39 +16,13 @@ import type {
   RouteStore,
   TopologyStore,
 } from '../domain/stores.js';
-import type { PauseRequest, PublishedTopology, SeenProxy } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
+import type { PauseRequest, SeenProxy } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline } from '../util/deadline.js';
 import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
-
-export type Answer<T> =
-  | { readonly kind: 'answer'; readonly value: T }
-  | {
-      readonly kind: 'failure';
-      readonly error: string;
-      /**
-       * `restarting` means that pgcm could not connect, perhaps because the server is restarting. `unsupported` means
-       * that the server's version is too old for this request.
-       */
-      readonly why: 'unsupported' | 'restarting' | 'other';
-    }
-  /** pgcm did not ask, because this command does not need the answer. */
-  | { readonly kind: 'not-asked' };
-
-export interface NodeFacts {
-  readonly api: NodeApi;
-  /** The node's name in the cluster manager. Empty if the node does not report one. */
-  readonly name: string;
-  readonly health: Answer<NodeHealth>;
-  readonly inspection: Answer<NodeInspection>;
-  /**
-   * When `pgcm supervise` runs outside the database hosts, every instance can act for all members. So a switchover
-   * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager.
-   * The flag is set only if a working instance exists.
-   */
-  readonly isSpare?: true;
-}
+import type { Answer, NodeFacts } from './node-facts.js';
 
 /** What each value in etcd is called in messages. */
 const inEtcd = {

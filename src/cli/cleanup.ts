@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
-import { runCleanup, type CleanupLine } from '../switchover/cleanup/cleanup.js';
+import type { CleanupLine } from '../switchover/cleanup/context.js';
+import { runCleanup } from '../switchover/cleanup/cleanup.js';
 import { hasCode } from '../domain/errors.js';
 import { oneLine } from '../domain/one-line.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';

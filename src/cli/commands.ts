@@ -91,7 +91,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
   'hand-over': {
     summary: 'move the primary away when its host shuts down',
-    about: ['systemd runs this command at a shutdown, before anything of pgcm has stopped. On a standby, it does nothing.'],
+    about: [
+      'systemd runs this command at a shutdown, before anything of pgcm has stopped. On a standby, it does nothing.',
+    ],
     statuses: usual,
   },
   'stop-postgres': {

@@ -11,7 +11,8 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
     stdout.write(`${text}\n`);
     return 0;
   };
-  if (config['cluster-manager'] !== 'native') return say('the cluster manager decides what happens to the primary');
+  if (config['cluster-manager'] !== 'native')
+    return say('the cluster manager decides what happens to the primary');
   const name = memberName(config);
   const etcd = await openEtcd(config, log);
   const [reading, { maintenance, reports }] = await Promise.all([
@@ -20,7 +21,9 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   ]).finally(() => etcd.close());
   if (reading.kind !== 'record' || reading.record.primary !== name) return say(`${name} is not the primary`);
   if (maintenance) return say('maintenance is on, so the primary stays');
-  const to = reports.find((one) => one.name !== name && one.streams && reading.record.entitled.has(one.name))?.name;
+  const to = reports.find(
+    (one) => one.name !== name && one.streams && reading.record.entitled.has(one.name),
+  )?.name;
   if (to === undefined) return say('no standby can take over');
   const failure = await runSwitchover(to, FLAGS);
   say(failure || `${to} is the primary now`);

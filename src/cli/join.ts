@@ -43,7 +43,9 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   let survival = '';
-  const steps = app ? appSteps(given) : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival = text));
+  const steps = app
+    ? appSteps(given)
+    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival = text));
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   if (config['dry-run']) {
     showPlan(steps, stdout);

@@ -1,5 +1,5 @@
 import type { Config } from '../config/options.js';
-import type { Located } from '../domain/cluster.js';
+import type { Located } from '../domain/topology.js';
 import type { PostgresOptions } from '../postgres/client/connection.js';
 import { readControlFile } from '../postgres/server/control-file.js';
 import type { PostgresTls } from '../postgres/client/login.js';

@@ -18,7 +18,10 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
   },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
-  { task: 'Run by systemd', topics: ['supervise', 'proxy', 'renew', 'join-service', 'hand-over', 'stop-postgres'] },
+  {
+    task: 'Run by systemd',
+    topics: ['supervise', 'proxy', 'renew', 'join-service', 'hand-over', 'stop-postgres'],
+  },
 ];
 
 export interface Usage {

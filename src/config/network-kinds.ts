@@ -2,7 +2,6 @@ import { BlockList, isIPv6 } from 'node:net';
 import { misreadHost, parseAddress, quote } from '../domain/address.js';
 import { describeError } from '../domain/errors.js';
 import { text, type Kind, type Reading } from './kinds.js';
-import type { CommandName } from './options.js';
 
 /** Creates an option type (`Kind`) for an address, a network or a URL. The value is validated, but not normalised. */
 function addressKind(
@@ -201,7 +200,7 @@ export interface HttpPlace {
  * The default HTTP ports. They differ, so that `pgcm supervise` and `pgcm proxy` can run on the same host with the same
  * configuration file.
  */
-const PORTS = { supervise: 8_632, proxy: 8_633 } as const satisfies Partial<Record<CommandName, number>>;
+const PORTS = { supervise: 8_632, proxy: 8_633 } as const;
 
 /** Splits a valid value of the option `http-address` into host and port. Returns undefined for `off`. */
 export function httpPlace(value: string, command: keyof typeof PORTS): HttpPlace | undefined {

@@ -1,5 +1,5 @@
 import type { Checkup } from './checkup.js';
-import type { Topology } from './cluster.js';
+import type { Topology } from './topology.js';
 import type { Milliseconds } from './time.js';
 
 /**

@@ -1,6 +1,6 @@
 import type { UnloggedTables } from './checkup.js';
 import type { Address } from './address.js';
-import type { Located } from './cluster.js';
+import type { Located } from './topology.js';
 import type { SeenRecord } from './entitlement.js';
 import type { NodeInspection } from './inspection.js';
 import type { Mandate } from './mandate.js';

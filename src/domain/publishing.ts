@@ -1,4 +1,4 @@
-import type { PublishedTopology } from './switchover.js';
+import type { PublishedTopology } from './published-topology.js';
 
 /**
  * Checks whether `next` may replace the topology (the state of all members) that is published in etcd. Returns the

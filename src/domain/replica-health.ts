@@ -1,4 +1,4 @@
-import type { PublishedMember, PublishedTopology } from './switchover.js';
+import type { PublishedMember, PublishedTopology } from './published-topology.js';
 import type { Milliseconds } from './time.js';
 
 /** The latest decision of `nextHealth` about one standby. Only a healthy standby may serve read-only clients. */

@@ -1,7 +1,7 @@
 import { parseAddress, quote, type Address } from './address.js';
 import { PgcmError } from './errors.js';
 import type { ReplicaHealth } from './replica-health.js';
-import type { PublishedMember, PublishedTopology } from './switchover.js';
+import type { PublishedMember, PublishedTopology } from './published-topology.js';
 
 /**
  * A cluster member, as shown to configuration templates. Its name and address can be written to any configuration file

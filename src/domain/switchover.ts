@@ -182,29 +182,6 @@ export interface SwitchoverReport {
   readonly longestWait: Milliseconds | undefined;
 }
 
-/** The state of all members, as `pgcm supervise` publishes it in etcd. */
-export interface PublishedTopology {
-  readonly systemIdentifier: string;
-  readonly timeline: number;
-  readonly members: readonly PublishedMember[];
-  /** Whether there is a working primary, and since when (RFC 3339). */
-  readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
-  /** The longest time that the cluster manager needs to replace a lost primary, if known. */
-  readonly replacedWithin?: Milliseconds | undefined;
-}
-
-export interface PublishedMember {
-  readonly name: string;
-  readonly address: string;
-  readonly role: 'primary' | 'standby' | 'stopped' | 'unknown';
-  readonly syncState: 'sync' | 'potential' | 'async' | 'unknown';
-  /** The replication lag in bytes, if known. It is rounded, so that the record in etcd rarely changes. */
-  readonly lag: number | undefined;
-  readonly up: boolean;
-  /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
-  readonly draining?: boolean | undefined;
-}
-
 /** What a switchover would do now. The result of --dry-run. */
 export interface SwitchoverPlan {
   /** The exit status: 3 if the switchover would be refused. */

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { PrimaryFinding } from '../domain/cluster.js';
+import type { PrimaryFinding } from '../domain/topology.js';
 import type { ManagerInspection, NodeInspection } from '../domain/inspection.js';
 import { object, sparse } from '../util/wire-object.js';
 import { checkupMessage } from './checkup.js';

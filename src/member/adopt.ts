@@ -1,5 +1,6 @@
 import type { Address } from '../domain/address.js';
-import { addressOf, type ClusterManager, type Member } from '../domain/cluster.js';
+import type { Member } from '../domain/topology.js';
+import { addressOf, type ClusterManager } from '../domain/cluster.js';
 import {
   whyOlder,
   type Entitlement,
@@ -9,7 +10,7 @@ import {
 } from '../domain/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { TopologyStore } from '../domain/stores.js';
-import type { PublishedTopology } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
 
 /** Describes this node's data directory. */
 export interface OwnData {

@@ -5,7 +5,7 @@ import { events, type EventName } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Route } from '../domain/route.js';
 import type { RouteStore } from '../domain/stores.js';
-import type { PublishedTopology } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { withEither } from '../util/deadline.js';

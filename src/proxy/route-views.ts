@@ -3,7 +3,7 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { nextHealth, type ReplicaHealth } from '../domain/replica-health.js';
 import { routeView, type ReplicaFallback, type RouteView } from '../domain/route-view.js';
-import type { PublishedTopology } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
 import { monotonic } from '../util/clock.js';
 import type { Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';

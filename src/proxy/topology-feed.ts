@@ -2,7 +2,7 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { refusalToPublish } from '../domain/publishing.js';
 import type { TopologyStore } from '../domain/stores.js';
-import type { PublishedTopology } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
 import { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
 

@@ -1,5 +1,5 @@
 import type { Bouncer, BouncerPool, PauseScope } from '../domain/bouncer.js';
-import type { PublishedTopology } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/published-topology.js';
 import type { Milliseconds } from '../domain/time.js';
 import { sleep } from '../util/deadline.js';
 import type { Latest } from '../util/latest.js';

@@ -12,7 +12,7 @@ import { bouncerTemplate } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
 import { reading, withEtcd } from './etcd.js';
 import { signLocalCertificate } from './identity.js';
-import type { InitOptions } from './init.js';
+import type { InitOptions } from './init-options.js';
 import { places, ports } from './places.js';
 import { readAs } from './postgres-files.js';
 import { until } from './steps.js';

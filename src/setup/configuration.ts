@@ -6,8 +6,7 @@ import { configText } from './config-text.js';
 import { endpointSettings } from './endpoints.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
-
-export type Settings = Partial<Record<OptionName, string | number | readonly string[]>>;
+import type { Settings } from './option-values.js';
 
 /** The options for connecting to an etcd cluster that `pgcm init` created. */
 export const etcdAccess = (endpoints: readonly string[]): Settings => ({

@@ -1,6 +1,7 @@
 import { bouncerPassword } from './bouncer.js';
 import { standbyUserOf, writeSecrets, type ClusterSecrets } from './cluster-secrets.js';
-import { databaseHostConfig, postgresSettings, type Settings } from './configuration.js';
+import type { Settings } from './option-values.js';
+import { databaseHostConfig, postgresSettings } from './configuration.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
 import { groupReadable, worldReadable, onlyPostgres, type System } from './system.js';

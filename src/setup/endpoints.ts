@@ -1,5 +1,5 @@
 import { readTomlFile } from '../config/files.js';
-import type { Settings } from './configuration.js';
+import type { Settings } from './option-values.js';
 import { places, ports } from './places.js';
 
 /** One of the PgBouncer processes of this host. */

@@ -7,7 +7,7 @@ import { Lease } from '../etcd/client/lease.js';
 import { etcdSettings, peerUrl } from './configuration.js';
 import { LOG_ADVICE, UNIT, withEtcd } from './etcd.js';
 import type { Host } from './host.js';
-import type { InitOptions } from './init.js';
+import type { InitOptions } from './init-options.js';
 import { places, ports } from './places.js';
 import { until } from './steps.js';
 import { worldReadable, type System } from './system.js';

@@ -5,7 +5,7 @@ import { appHostRights } from '../etcd/rights.js';
 import { DATABASE_HOST } from './certificates.js';
 import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
 import type { Host } from './host.js';
-import type { InitOptions } from './init.js';
+import type { InitOptions } from './init-options.js';
 import { places } from './places.js';
 import { until } from './steps.js';
 import { worldReadable, type System } from './system.js';

@@ -1,7 +1,7 @@
 import { options, type Config, type OptionName } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Etcd } from '../etcd/client/client.js';
-import type { Settings } from './configuration.js';
+import type { Settings } from './option-values.js';
 import { places } from './places.js';
 
 /** An etcd cluster that the administrator has set up. pgcm does not change its etcd members or etcd users. */

@@ -1,6 +1,5 @@
 import { parseAddress } from '../domain/address.js';
 import { PgcmError } from '../domain/errors.js';
-import type { Log } from '../domain/log.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { listens } from '../util/listens.js';
 import { startBouncer, waitForProxy } from './bouncer.js';
@@ -10,9 +9,8 @@ import { clientUrl, etcdAccess } from './configuration.js';
 import { acceptHosts, configureDatabaseHost } from './database-host.js';
 import { answers, createUsers, reading, startFirstMember, stopDebiansEtcd, withEtcd } from './etcd.js';
 import { keepCopies, openExisting } from './existing.js';
-import { installedEtcd, installedPostgres, type Host } from './host.js';
+import { installedEtcd, installedPostgres } from './host.js';
 import { readAuthority, signOwnCertificate } from './identity.js';
-import type { ExternalEtcd } from './external-etcd.js';
 import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';
 import type { Step } from './steps.js';
@@ -20,15 +18,7 @@ import { shellWord, type System } from './system.js';
 import { KEPT_SETTINGS } from './takeover/certificate.js';
 import type { Existing } from './takeover/inspect.js';
 import type { Examined } from './takeover/obstacles.js';
-
-export interface InitOptions {
-  readonly host: Host;
-  readonly system: System;
-  readonly log: Log;
-  readonly signal: AbortSignal;
-  /** An existing etcd cluster to use. If it is undefined, pgcm sets up its own. */
-  readonly externalEtcd: ExternalEtcd | undefined;
-}
+import type { InitOptions } from './init-options.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.

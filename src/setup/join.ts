@@ -9,7 +9,7 @@ import { answers, reading, stopDebiansEtcd, withEtcd } from './etcd.js';
 import { joinEtcd, survivalNote } from './etcd-members.js';
 import { installedEtcd, installedPostgres } from './host.js';
 import { ownKey, signOwnCertificate } from './identity.js';
-import type { InitOptions } from './init.js';
+import type { InitOptions } from './init-options.js';
 import { ask, findAuthority } from './join-client.js';
 import { copyConfiguration, requireFilesElsewhere } from './join-copy.js';
 import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';

@@ -4,7 +4,7 @@ import { EtcdAdmin, type EtcdMember } from '../etcd/admin.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { letLearnerVote } from './etcd-members.js';
 import { withEtcd } from './etcd.js';
-import type { LeaveOptions } from './leave.js';
+import type { LeaveOptions } from './leave-options.js';
 import { until } from './steps.js';
 import type { System } from './system.js';
 

@@ -15,14 +15,10 @@ import { deleteState, stopBouncers, stopSupervise, turnOff } from './leave-host.
 import { untilReadersLeft } from './leave-readers.js';
 import { places } from './places.js';
 import { stopPostgres } from './postmaster.js';
-import { hostStore, readRoster, type EtcdAccess } from './roster.js';
+import { hostStore, readRoster } from './roster.js';
 import { until, type Step } from './steps.js';
 import type { System } from './system.js';
-
-export interface LeaveOptions extends EtcdAccess {
-  readonly name: string;
-  readonly signal: AbortSignal;
-}
+import type { LeaveOptions } from './leave-options.js';
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 export async function requireOtherPrimary(
@@ -126,19 +122,19 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
 
 export async function leaveEtcd(given: LeaveOptions, system: System): Promise<void> {
   const { etcd, isExternalEtcd, signal } = given;
-        if (await wasRemoved(given, system)) {
-          // Even a removed host has keys to delete, because its proxy has registered again.
-          if (!(await isNameInUse(given))) await forget(given);
-        } else if (isExternalEtcd) {
-          await forget(given);
-        } else {
-          // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
-          // etcd writes for some seconds.
-          await etcd.moveLeader(signal);
-          await withOtherMembers(given, system, (other) => forget({ ...given, etcd: other }));
-        }
-        if (isExternalEtcd) return;
-        await turnOff(system, 'pgcm-etcd');
-        // The old etcd data would prevent this host from joining the cluster again.
-        await system.run('rm', ['-rf', `${places.etcdData}/member`]);
+  if (await wasRemoved(given, system)) {
+    // Even a removed host has keys to delete, because its proxy has registered again.
+    if (!(await isNameInUse(given))) await forget(given);
+  } else if (isExternalEtcd) {
+    await forget(given);
+  } else {
+    // If this host is the etcd leader, move the leadership to another host first. Removing the leader would block
+    // etcd writes for some seconds.
+    await etcd.moveLeader(signal);
+    await withOtherMembers(given, system, (other) => forget({ ...given, etcd: other }));
+  }
+  if (isExternalEtcd) return;
+  await turnOff(system, 'pgcm-etcd');
+  // The old etcd data would prevent this host from joining the cluster again.
+  await system.run('rm', ['-rf', `${places.etcdData}/member`]);
 }

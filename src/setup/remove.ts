@@ -6,7 +6,8 @@ import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { isNamed, keylessIdentity, nameIn } from './app-names.js';
 import { reading } from './etcd.js';
 import { dropAbandoned } from './etcd-members.js';
-import { forget, requireOtherPrimary, type LeaveOptions } from './leave.js';
+import type { LeaveOptions } from './leave-options.js';
+import { forget, requireOtherPrimary } from './leave.js';
 import { hostStore, readRoster } from './roster.js';
 
 /** `namesake` means an application host that had the name of a running database host. The database host stays. */

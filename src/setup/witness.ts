@@ -8,7 +8,8 @@ import { askToJoin, type JoinOptions } from './join.js';
 import { databaseAnswer } from './join-protocol.js';
 import { handOverEtcd } from './leave-etcd.js';
 import { turnOff } from './leave-host.js';
-import { leaveEtcd, type LeaveOptions } from './leave.js';
+import type { LeaveOptions } from './leave-options.js';
+import { leaveEtcd } from './leave.js';
 import { places } from './places.js';
 import type { Step } from './steps.js';
 import { worldReadable, type System } from './system.js';
@@ -21,7 +22,8 @@ import { worldReadable, type System } from './system.js';
  */
 export function witnessSteps(given: JoinOptions, note: (text: string) => void): readonly Step[] {
   const { via, host, system, signal, externalEtcd } = given;
-  if (externalEtcd !== undefined) throw new PgcmError('usage', 'a cluster with your own etcd needs no witness');
+  if (externalEtcd !== undefined)
+    throw new PgcmError('usage', 'a cluster with your own etcd needs no witness');
   let endpoints: readonly string[] = [];
   return [
     {
@@ -29,7 +31,10 @@ export function witnessSteps(given: JoinOptions, note: (text: string) => void): 
       run: async () => {
         const etcd = await installedEtcd(system);
         if (etcd === undefined) {
-          throw new PgcmError('refused', 'etcd is missing on this host. Run: apt install etcd-server etcd-client');
+          throw new PgcmError(
+            'refused',
+            'etcd is missing on this host. Run: apt install etcd-server etcd-client',
+          );
         }
         const request = { kind: 'database', isWitness: true, postgres: await installedPostgres(), etcd };
         const answer = await askToJoin(given, request, databaseAnswer);
@@ -44,11 +49,11 @@ export function witnessSteps(given: JoinOptions, note: (text: string) => void): 
       what: 'add this host to etcd, which remembers who the primary is',
       run: async () => {
         await stopDebiansEtcd(system);
-        await withEtcd(endpoints, given, async (etcd) => {
-          if (await joinEtcd(etcd, given)) return note(await survivalNote(etcd, false, signal));
+        if (!(await withEtcd(endpoints, given, (etcd) => joinEtcd(etcd, given)))) {
           const why = 'etcd already has three members, so the cluster needs no witness';
           throw new PgcmError('refused', `${why}. To remove what pgcm has put on this host, run: pgcm leave`);
-        });
+        }
+        note(await withEtcd(endpoints, given, (etcd) => survivalNote(etcd, false, signal)));
         await system.enable('pgcm-renew.timer');
       },
     },

@@ -1,5 +1,5 @@
 import type { Address } from '../domain/address.js';
-import type { Located } from '../domain/cluster.js';
+import type { Located } from '../domain/topology.js';
 import { PgcmError } from '../domain/errors.js';
 import type { HostProbe } from '../domain/host-probe.js';
 import type { Log } from '../domain/log.js';

@@ -1,4 +1,4 @@
-import type { Located } from '../domain/cluster.js';
+import type { Located } from '../domain/topology.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Route } from '../domain/route.js';

@@ -110,7 +110,7 @@ describe('looking after the hosts of an installed cluster', () => {
     assert.equal(policy, 'continue\n');
   });
 
-  it('a shutdown of the host stops the primary cleanly, and a standby takes over', async () => {
+  it('a shutdown of the host moves the primary away, and stops PostgreSQL cleanly', async () => {
     await untilWell(hosts, 'app1');
     const old = await primaryOf(hosts);
     await sql(hosts, 'app1', 'create table kept as select 1');
@@ -123,7 +123,7 @@ describe('looking after the hosts of an installed cluster', () => {
       old,
       '/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/pgcm',
     );
-    assert.match(control, /cluster state: +shut down$/m);
+    assert.match(control, /cluster state: +shut down in recovery$/m);
     await hosts.check(old, 'systemctl enable --now --quiet pgcm-supervise');
     await untilWell(hosts, 'app1');
   });

@@ -27,7 +27,7 @@ export const patiently = 'PGCM_HEALTH_CHECK_TIMEOUT=15s';
 
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
-  const [command = ''] = commandsOf('docs/operations.md', '1. Check first');
+  const [command = ''] = commandsOf('docs/operations.md', 'Check the cluster');
   let said = '';
   const isWell = async (): Promise<boolean> => {
     const { status, stdout, stderr } = await hosts.run(host, `${patiently} ${command}`);
@@ -59,7 +59,7 @@ export async function targetOf(hosts: Hosts, on: ReadmeHost): Promise<ReadmeHost
 export async function switchOver(hosts: Hosts, on: ReadmeHost): Promise<void> {
   await untilWell(hosts, on);
   const old = await primaryOf(hosts);
-  const [failover = ''] = commandsOf('docs/operations.md', '2. Start the switchover');
+  const [failover = ''] = commandsOf('docs/operations.md', 'Move the primary');
   await hosts.check(on, `${patiently} ${failover}`, { timeoutMs: 120_000 });
   assert.notEqual(await primaryOf(hosts), old);
 }

@@ -44,7 +44,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
   const etcdctl = commandsOf(troubleshooting, 'Use etcdctl');
 
   it('look at the cluster', async () => {
-    assert.match(await run('pg02', commandsOf(operations, '1. Check first')), /All is well/);
+    assert.match(await run('pg02', commandsOf(operations, 'Check the cluster')), /All is well/);
     assert.match(await run('pg02', commandsOf(troubleshooting, 'Fix a problem')), /All is well/);
     assert.match(
       await run('pg02', commandsOf(troubleshooting, 'A member does not work')),
@@ -54,7 +54,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
 
   it('move the primary, and clean up', async () => {
     const [old, target] = [await primaryOf(hosts), await targetOf(hosts, 'pg01')];
-    const [toAny = '', toChosen = ''] = commandsOf(operations, '2. Start the switchover', { pg03: old });
+    const [toAny = '', toChosen = ''] = commandsOf(operations, 'Move the primary', { pg03: old });
     await run('pg01', [toAny]);
     assert.equal(await primaryOf(hosts), target);
     await untilWell(hosts, 'pg01');

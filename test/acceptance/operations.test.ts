@@ -39,7 +39,10 @@ describe('operations on installed hosts, while pooled clients work', () => {
     await pgcm(`config set work_mem=8MB hba='host all visitor all reject'`);
     await pgcm('reload');
     assert.deepEqual(await everywhere('work_mem'), ['8MB', '8MB', '8MB']);
-    const { status, stdout } = await hosts.run('pg01', `pgcm config set hba='host all all 10.0.0.4/32 reject'`);
+    const { status, stdout } = await hosts.run(
+      'pg01',
+      `pgcm config set hba='host all all 10.0.0.4/32 reject'`,
+    );
     assert.equal(status, 3);
     assert.match(stdout, /logs in as pgcm_proxy from 10\.0\.0\.4/);
     await pgcm('config rollback');
@@ -57,10 +60,16 @@ describe('operations on installed hosts, while pooled clients work', () => {
   it('a minor upgrade', async () => {
     await untilWell(hosts, 'pg01');
     const host = await targetOf(hosts, 'pg01');
-    await hosts.check(host, 'apt-get --yes install --reinstall postgresql-$(ls /usr/lib/postgresql)', { timeoutMs: 300_000 });
-    const says = async (): Promise<boolean> => (await hosts.run('pg01', 'pgcm status')).stdout.includes(`old version still runs on ${host}.`);
+    await hosts.check(host, 'apt-get --yes install --reinstall postgresql-$(ls /usr/lib/postgresql)', {
+      timeoutMs: 300_000,
+    });
+    const says = async (): Promise<boolean> =>
+      (await hosts.run('pg01', 'pgcm status')).stdout.includes(`old version still runs on ${host}.`);
     await eventually(says, { limit: 30_000, every: 500 });
-    assert.match(await pgcm('restart --pending'), new RegExp(`^Restarting ${host}\\b.*\\n(?:(?!Restarting|Moving).*\\n)*Done`));
+    assert.match(
+      await pgcm('restart --pending'),
+      new RegExp(`^Restarting ${host}\\b.*\\n(?:(?!Restarting|Moving).*\\n)*Done`),
+    );
     await eventually(async () => !(await says()), { limit: 30_000, every: 500 });
   });
 
@@ -99,11 +108,17 @@ describe('operations on installed hosts, while pooled clients work', () => {
     const [witness, standby] = databaseHosts.filter((name) => name !== primary) as [ReadmeHost, ReadmeHost];
     await pgcm('leave', witness);
     const join = (await pgcm('token', primary)).trim();
-    assert.match(await hosts.check(witness, `${join} --witness`, { timeoutMs: 300_000 }), /survives the loss of any one host/);
+    assert.match(
+      await hosts.check(witness, `${join} --witness`, { timeoutMs: 300_000 }),
+      /survives the loss of any one host/,
+    );
     await hosts.check(witness, 'pgcm renew --force && ! pidof postgres pgbouncer');
     await untilWell(hosts, witness);
     await hosts.kill(primary);
-    await eventually(async () => (await primaryOf(hosts).catch(() => primary)) === standby, { limit: 60_000, every: 500 });
+    await eventually(async () => (await primaryOf(hosts).catch(() => primary)) === standby, {
+      limit: 60_000,
+      every: 500,
+    });
     await hosts.start(primary);
     await untilWell(hosts, standby);
     await pgcm('leave', witness);

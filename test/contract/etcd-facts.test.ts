@@ -3,7 +3,7 @@ import { after, afterEach, before, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import type { Etcd } from '../../src/etcd/client/client.js';
 import { EtcdHistoryStore } from '../../src/etcd/stores/history-store.js';
 import { EtcdTopologyStore } from '../../src/etcd/stores/topology-store.js';

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Host } from '../../src/setup/host.js';
-import type { InitOptions } from '../../src/setup/init.js';
+import type { InitOptions } from '../../src/setup/init-options.js';
 import { places } from '../../src/setup/places.js';
 import { System, type Access, type RunOptions } from '../../src/setup/system.js';
 import { packageFile } from '../../src/util/package-root.js';

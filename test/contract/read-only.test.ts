@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { Client } from 'pg';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
 import { RouteApplier } from '../../src/proxy/route-applier.js';
 import { FakeLog } from '../fakes/log.js';

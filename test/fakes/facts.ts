@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import type { NodeInspection } from '../../src/domain/inspection.js';
-import type { Facts, NodeFacts } from '../../src/checks/observe.js';
+import type { NodeFacts } from '../../src/checks/node-facts.js';
+import type { Facts } from '../../src/checks/observe.js';
 import type { SwitchoverContext } from '../../src/switchover/context.js';
 import { examine } from '../../src/switchover/examine.js';
 import { FakeCluster } from './switchover.js';

@@ -1,12 +1,6 @@
 import { parseAddress } from '../../src/domain/address.js';
-import type {
-  ClusterHint,
-  ClusterManager,
-  ClusterView,
-  Member,
-  Topology,
-  ViewAttempt,
-} from '../../src/domain/cluster.js';
+import type { Member, Topology } from '../../src/domain/topology.js';
+import type { ClusterHint, ClusterManager, ClusterView, ViewAttempt } from '../../src/domain/cluster.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { ManagerInspection, Obstacle } from '../../src/domain/inspection.js';
 import { ClusterPoller } from '../../src/cluster/pacemaker/cluster-poller.js';

@@ -1,7 +1,7 @@
 import type { UnloggedTables } from '../../src/domain/checkup.js';
 import type { SeenRecord } from '../../src/domain/entitlement.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Located } from '../../src/domain/cluster.js';
+import type { Located } from '../../src/domain/topology.js';
 import { describeError, type PgcmError } from '../../src/domain/errors.js';
 import type { NodeInspection } from '../../src/domain/inspection.js';
 import type { Mandate } from '../../src/domain/mandate.js';

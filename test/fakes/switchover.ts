@@ -1,5 +1,5 @@
 import { parseAddress, type Address } from '../../src/domain/address.js';
-import type { Located, Member } from '../../src/domain/cluster.js';
+import type { Located, Member } from '../../src/domain/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type {
   NodeApi,

@@ -5,7 +5,7 @@ import { describeFinding } from '../../src/checks/findings/finding.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import type { Facts } from '../../src/checks/observe.js';
 import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checkup.js';
-import type { Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import type { Finding } from '../../src/domain/switchover.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { runCleanup, type CleanupContext, type CleanupLine } from '../../src/switchover/cleanup/cleanup.js';
+import type { CleanupContext, CleanupLine } from '../../src/switchover/cleanup/context.js';
+import { runCleanup } from '../../src/switchover/cleanup/cleanup.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import type { Mandate } from '../../src/domain/mandate.js';
 import type { NodeApi } from '../../src/domain/node-api.js';

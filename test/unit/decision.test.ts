@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
 import { wantedPrimary } from '../../src/member/publishing/decision.js';
 import { healthyTopology, member } from '../fakes/manager.js';
 

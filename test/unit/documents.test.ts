@@ -161,8 +161,8 @@ describe('the commands and options in the documentation', () => {
   });
 
   it('that the tests of installed hosts run are where these tests look for them', () => {
-    assert.equal(commandsOf('docs/operations.md', '1. Check first')[0], 'pgcm status');
-    assert.equal(commandsOf('docs/operations.md', '2. Start the switchover')[0], 'pgcm failover');
+    assert.equal(commandsOf('docs/operations.md', 'Check the cluster')[0], 'pgcm status');
+    assert.equal(commandsOf('docs/operations.md', 'Move the primary')[0], 'pgcm failover');
     const ofVip = (pattern: RegExp): string =>
       inlineCommandOf('docs/vip.md', 'Show, change and remove it', pattern);
     assert.deepEqual([/^pgcm vip 10/, /--remove/].map(ofVip), ['pgcm vip 10.0.0.101', 'pgcm vip --remove']);

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { ClusterView, Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
+import type { ClusterView } from '../../src/domain/cluster.js';
 import type { HealthAnswer } from '../../src/domain/health.js';
 import type { RouteReading } from '../../src/domain/stores.js';
 import { monotonic } from '../../src/util/clock.js';

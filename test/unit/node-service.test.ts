@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { addressOf, type Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
+import { addressOf } from '../../src/domain/cluster.js';
 import { hasCode, PgcmError, type ErrorCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/inspection.js';

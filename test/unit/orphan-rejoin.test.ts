@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { RejoinOrder, RejoinOutcome } from '../../src/domain/node-api.js';

@@ -4,7 +4,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { Bouncer, BouncerDatabase } from '../../src/domain/bouncer.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { PublishedMember, PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedMember, PublishedTopology } from '../../src/domain/published-topology.js';
 import { RouteApplier } from '../../src/proxy/route-applier.js';
 import { findMismatch } from '../../src/proxy/bouncer-reloader.js';
 import { Latest } from '../../src/util/latest.js';

@@ -1,12 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeError, hasCode } from '../../src/domain/errors.js';
-import type {
-  PauseRequest,
-  ProxyState,
-  PublishedTopology,
-  SwitchoverReport,
-} from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import type { PauseRequest, ProxyState, SwitchoverReport } from '../../src/domain/switchover.js';
 import { lockHolder } from '../../src/etcd/stores/lock-key.js';
 import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';

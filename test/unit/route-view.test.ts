@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { events } from '../../src/domain/events.js';
-import type { PublishedMember, PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedMember, PublishedTopology } from '../../src/domain/published-topology.js';
 import { RouteViews } from '../../src/proxy/route-views.js';
 import { Latest } from '../../src/util/latest.js';
 import { FakeLog } from '../fakes/log.js';

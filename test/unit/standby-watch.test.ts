@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Bouncer } from '../../src/domain/bouncer.js';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import { RouteViews } from '../../src/proxy/route-views.js';
 import { StandbyWatch } from '../../src/proxy/standby-watch.js';
 import { Latest } from '../../src/util/latest.js';

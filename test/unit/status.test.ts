@@ -3,7 +3,7 @@ import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { NodeInspection } from '../../src/domain/inspection.js';
 import type { NodeApi } from '../../src/domain/node-api.js';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import { clusterStatus as statusRecord, historyJson, statusJson } from '../../src/cli/text/json.js';
 import { untilAborted } from '../../src/util/deadline.js';
 import type { Sources } from '../../src/checks/observe.js';

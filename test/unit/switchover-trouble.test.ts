@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Member } from '../../src/domain/cluster.js';
+import type { Member } from '../../src/domain/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { describeReport } from '../../src/switchover/report.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Topology } from '../../src/domain/cluster.js';
+import type { Topology } from '../../src/domain/topology.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/inspection.js';
 import type { WantedRoute } from '../../src/member/publishing/decision.js';
 import { TopologyPublisher } from '../../src/member/publishing/topology-publisher.js';

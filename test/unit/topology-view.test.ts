@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import { viewOf } from '../../src/member/publishing/topology-view.js';
 import { healthyTopology } from '../fakes/manager.js';
 

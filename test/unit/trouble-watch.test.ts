@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import type { BouncerPool, PauseScope } from '../../src/domain/bouncer.js';
-import type { PublishedTopology } from '../../src/domain/switchover.js';
+import type { PublishedTopology } from '../../src/domain/published-topology.js';
 import { TroubleWatch } from '../../src/proxy/trouble-watch.js';
 import { Latest } from '../../src/util/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';

@@ -3,15 +3,8 @@ import type { Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
 import { roundedSize } from '../../util/sizes.js';
-import {
-  addressOf,
-  checkupOf,
-  primaryNode,
-  reportOf,
-  valueOf,
-  type Facts,
-  type NodeFacts,
-} from '../observe.js';
+import type { NodeFacts } from '../node-facts.js';
+import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 
 /** Something that is amiss on one member. How much it weighs can depend on the role of that member. */
 export interface Concern extends Omit<Finding, 'weight'> {

@@ -1,6 +1,7 @@
 import type { UnloggedTables } from '../../domain/checkup.js';
 import type { Finding } from '../../domain/switchover.js';
-import { checkupOf, primaryNode, valueOf, type Answer, type Facts } from '../observe.js';
+import type { Answer } from '../node-facts.js';
+import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { notice } from './finding.js';
 
 /** Notices about what PostgreSQL does not replicate, and what a switchover therefore loses. */

@@ -1,13 +1,6 @@
 import type { Finding } from '../../domain/switchover.js';
-import {
-  isNative,
-  labelOf,
-  primariesOf,
-  primaryNode,
-  valueOf,
-  type Facts,
-  type NodeFacts,
-} from '../observe.js';
+import type { NodeFacts } from '../node-facts.js';
+import { isNative, labelOf, primariesOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { absenceFindings } from './absent.js';
 import { forbids, notice, overridable } from './finding.js';
 

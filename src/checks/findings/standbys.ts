@@ -1,5 +1,5 @@
 import { isSameHost } from '../../domain/address.js';
-import type { Member, Topology } from '../../domain/cluster.js';
+import type { Member, Topology } from '../../domain/topology.js';
 import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
 import { memberIn } from '../../domain/spec.js';
 import type { Finding } from '../../domain/switchover.js';

@@ -32,7 +32,8 @@ export async function watchOperation(
   const following = coordination.follow((known) => latest.set(known), ended.signal);
   const lines = new ProgressLines(config.json ? stderr : stdout);
   try {
-    for (let [began, wasSeen] = [monotonic(), false]; !signal.aborted; await latest.changed(1_000, signal)) {
+    const began = monotonic();
+    for (let wasSeen = false; !signal.aborted; await latest.changed(1_000, signal)) {
       const operation = latest.value?.operations?.find((one) => one.id === id);
       if (operation !== undefined && latest.value !== undefined) {
         lines.show(operation, latest.value);

@@ -1,4 +1,5 @@
-import type { ClusterView, Member, PrimaryFinding, Role, SyncState } from '../../domain/cluster.js';
+import type { Member, PrimaryFinding, Role, SyncState } from '../../domain/topology.js';
+import type { ClusterView } from '../../domain/cluster.js';
 import type { Coordination, ListedMember, MemberReport } from '../../domain/coordination.js';
 import type { Entitlement } from '../../domain/entitlement.js';
 

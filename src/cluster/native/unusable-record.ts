@@ -1,4 +1,4 @@
-import type { Topology } from '../../domain/cluster.js';
+import type { Topology } from '../../domain/topology.js';
 import type { Coordination } from '../../domain/coordination.js';
 import type { EntitlementReading } from '../../domain/entitlement.js';
 import type { ManagerInspection, Obstacle } from '../../domain/inspection.js';

@@ -1,7 +1,7 @@
 import { XMLParser } from 'fast-xml-parser';
 import { z } from 'zod';
 import { quote } from '../../domain/address.js';
-import type { Member, PrimaryFinding, Role, SyncState, Topology } from '../../domain/cluster.js';
+import type { Member, PrimaryFinding, Role, SyncState, Topology } from '../../domain/topology.js';
 import { PgcmError } from '../../domain/errors.js';
 
 const flag = z.enum(['true', 'false']).transform((text) => text === 'true');

@@ -1,4 +1,4 @@
-import type { Member, PrimaryFinding, Role, Topology } from '../../domain/cluster.js';
+import type { Member, PrimaryFinding, Role, Topology } from '../../domain/topology.js';
 import { describeError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Cluster, MemberStatus, Settings } from './answers.js';

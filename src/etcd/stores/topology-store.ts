@@ -5,7 +5,7 @@ import type { Log } from '../../domain/log.js';
 import { refusalToPublish } from '../../domain/publishing.js';
 import type { Revision } from '../../domain/route.js';
 import type { RouteChange, TopologyOutcome, TopologyStore } from '../../domain/stores.js';
-import type { PublishedMember, PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedMember, PublishedTopology } from '../../domain/published-topology.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue, Txn } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';

@@ -1,5 +1,6 @@
 import type { Address } from '../../domain/address.js';
-import { switchoverTarget, type Member, type Topology } from '../../domain/cluster.js';
+import type { Member, Topology } from '../../domain/topology.js';
+import { switchoverTarget } from '../../domain/cluster.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { WalSender } from '../../domain/inspection.js';
 

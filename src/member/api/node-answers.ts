@@ -1,4 +1,4 @@
-import type { Member, Topology } from '../../domain/cluster.js';
+import type { Member, Topology } from '../../domain/topology.js';
 import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../../domain/health.js';
 import type { RouteReading } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';

@@ -1,6 +1,6 @@
 import type { Address } from '../../domain/address.js';
 import type { UnloggedTables } from '../../domain/checkup.js';
-import type { Located, Topology } from '../../domain/cluster.js';
+import type { Located, Topology } from '../../domain/topology.js';
 import type { SeenRecord } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';

@@ -1,4 +1,5 @@
-import type { ClusterManager, Located } from '../../domain/cluster.js';
+import type { Located } from '../../domain/topology.js';
+import type { ClusterManager } from '../../domain/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';

@@ -42,11 +42,13 @@ export class Chronicle implements Service {
   async #add(entry: JournalEntry, signal: AbortSignal): Promise<void> {
     for (let attempt = 1; (await sleep(DELAY, signal)) === 'elapsed'; attempt += 1) {
       try {
-        return await this.#journal.add(entry, signal);
+        await this.#journal.add(entry, signal);
+        return;
       } catch (error) {
         if (attempt < ATTEMPTS) continue;
         const text = `pgcm could not add this to the history: ${entry.text}`;
-        return this.#log.warn(events.historyError, { error: describeError(error) }, text);
+        this.#log.warn(events.historyError, { error: describeError(error) }, text);
+        return;
       }
     }
   }

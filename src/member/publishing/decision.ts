@@ -1,4 +1,4 @@
-import type { Topology } from '../../domain/cluster.js';
+import type { Topology } from '../../domain/topology.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 

@@ -1,10 +1,10 @@
-import type { Topology } from '../../domain/cluster.js';
+import type { Topology } from '../../domain/topology.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { RouteChange, RouteStore, TopologyOutcome, TopologyStore } from '../../domain/stores.js';
-import type { PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedTopology } from '../../domain/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';

@@ -1,6 +1,6 @@
-import type { Topology } from '../../domain/cluster.js';
+import type { Topology } from '../../domain/topology.js';
 import type { WalSender } from '../../domain/inspection.js';
-import type { PublishedMember, PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedMember, PublishedTopology } from '../../domain/published-topology.js';
 
 /** The input of `viewOf`, which builds the topology (the state of all members) that pgcm publishes in etcd. */
 export interface ViewParts {

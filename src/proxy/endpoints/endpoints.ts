@@ -1,6 +1,6 @@
 import type { Bouncer } from '../../domain/bouncer.js';
 import type { Endpoint, EndpointState, SessionControl } from '../../domain/endpoints.js';
-import type { PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedTopology } from '../../domain/published-topology.js';
 import type { Latest } from '../../util/latest.js';
 import type { Service } from '../../util/service-group.js';
 import { EndpointApplier, type EndpointApplierOptions } from './endpoint-applier.js';

@@ -1,6 +1,6 @@
 import type { Bouncer } from '../../domain/bouncer.js';
 import { hasCode } from '../../domain/errors.js';
-import type { PublishedTopology } from '../../domain/switchover.js';
+import type { PublishedTopology } from '../../domain/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { anyChanged, type Latest } from '../../util/latest.js';

@@ -1,4 +1,5 @@
-import { toToml, type Settings } from '../configuration.js';
+import type { Settings } from '../option-values.js';
+import { toToml } from '../configuration.js';
 
 /**
  * Adds options to the text of a configuration file, and changes nothing else. They go above the first option, because

@@ -5,7 +5,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { movesOf, pausedProxies, valueOf, type Facts } from '../../checks/observe.js';
 import { runUntil, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
-import type { CleanupContext } from './cleanup.js';
+import type { CleanupContext } from './context.js';
 
 /**
  * To make the proxies resume their clients, `pgcm cleanup` writes an `abort` request to etcd. The request stays there

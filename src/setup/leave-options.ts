@@ -1,0 +1,6 @@
+import type { EtcdAccess } from './roster.js';
+
+export interface LeaveOptions extends EtcdAccess {
+  readonly name: string;
+  readonly signal: AbortSignal;
+}

@@ -10,6 +10,8 @@ Benchmarks
   loss        How long must clients wait when the primary or its synchronous standby fails?
   peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
               Markdown. docs/benchmarks.md explains how each cluster is set up.
+  restart     How long must clients wait during \`pgcm restart\`, compared with a switchover, and with
+              \`patronictl restart\`? It has the options of \`peers\`.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?

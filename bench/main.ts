@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- switchover|loss|peers|routes|idle|outage|start|pooler`. The last line on standard output is the
+ * `npm run bench -- switchover|loss|peers|routes|idle|outage|start|pooler|restart`. The last line on standard output is the
  * report, a JSON object.
  */
 import { readOptions } from './arguments.js';
@@ -10,12 +10,13 @@ import { etcdRoles } from './records.js';
 import { contenders } from './peers/contenders.js';
 import { benchPeers } from './peers/peers.js';
 import { benchPooler } from './pooler.js';
+import { benchRestart } from './restart.js';
 import { benchRoutes } from './routes.js';
 import { oneOf, runProgram, UsageError, wholeNumber } from './program.js';
 import { benchStart } from './start.js';
 import { stopwatch } from './with-playground.js';
 
-const benchNames = ['switchover', 'loss', 'idle', 'peers', 'routes', 'outage', 'start', 'pooler'] as const;
+const benchNames = ['switchover', 'loss', 'idle', 'peers', 'routes', 'outage', 'start', 'pooler', 'restart'] as const;
 
 const status = await runProgram('bench', async (signal) => {
   const { values, positionals } = readOptions(process.argv.slice(2));
@@ -55,16 +56,15 @@ const status = await runProgram('bench', async (signal) => {
     const kill = oneOf('kill', values.kill, etcdRoles);
     return benchRoutes({ proxies: Math.max(1, proxies), puts, kill, idleSeconds, print, signal });
   }
-  if (bench === 'peers') {
+  if (bench === 'peers' || bench === 'restart') {
     const names = contenders.map((contender) => contender.name);
     const only = values.only?.split(',').map((name) => oneOf('only', name, names)) ?? [];
     if (values.fault !== undefined) oneOf('fault', values.fault, ['power']);
     const event = values.fault === undefined ? 'switchover' : 'loss';
     const clients = wholeNumber('clients', values.clients ?? '9', 1);
     const { name = 'bench', release } = values;
-    console.log(
-      JSON.stringify(await benchPeers({ runs, clients, event, only, name, release, print, signal })),
-    );
+    const options = { runs, clients, event, only, name, release, print, signal } as const;
+    console.log(JSON.stringify(await (bench === 'peers' ? benchPeers : benchRestart)(options)));
     return 0;
   }
   const report = await benchOnPlayground(bench, values, { print, signal });

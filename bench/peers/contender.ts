@@ -2,7 +2,7 @@ import type { Playground, UpOptions } from '../../playground/client.js';
 import type { HostStatus } from '../../playground/protocol.js';
 import type { Target } from '../records.js';
 
-export const events = ['switchover', 'loss'] as const;
+export const events = ['switchover', 'loss', 'restart'] as const;
 export type PeerEvent = (typeof events)[number];
 
 /** One cluster manager in the benchmark. Defines how to start a cluster, move the primary, and repair the cluster. */
@@ -20,6 +20,8 @@ export interface Contender {
    * @throws a `Refused` error if the cluster manager refuses the switchover
    */
   move(playground: Playground, primary: HostStatus, signal: AbortSignal): Promise<void>;
+  /** Restarts PostgreSQL on all members, with the cluster manager's own command. */
+  restart?(playground: Playground, primary: HostStatus): Promise<void>;
   /** Waits until the cluster is healthy again after a switchover. */
   settle(playground: Playground, signal: AbortSignal): Promise<void>;
   /** Repairs the cluster after a power loss of the primary's host, as an operator would. */

@@ -54,12 +54,15 @@ export async function observe(
     await load.reached('started', signal);
     await delay(leadMs, undefined, { signal });
     const eventTime = machineClock();
-    await (event === 'loss' ? playground.kill(from.name) : contender.move(playground, from, signal));
+    if (event === 'loss') await playground.kill(from.name);
+    else if (event === 'switchover') await contender.move(playground, from, signal);
+    else if (contender.restart === undefined) throw new Error(`${contender.name} has no command for a restart`);
+    else await contender.restart(playground, from);
     await waitForClients(load, clients, signal);
     await delay(leadMs, undefined, { signal });
     const view = await stopLoad(load);
     const to = await primaryOf(playground);
-    if (to.name === from.name) throw new Error(`${contender.name}: ${from.name} is still the primary`);
+    if (to.name === from.name && event !== 'restart') throw new Error(`${contender.name}: ${from.name} is still the primary`);
     return { ...{ from, to, eventTime, targets, ...view }, present: await idsOnNode(playground, to.name) };
   } finally {
     load.kill();

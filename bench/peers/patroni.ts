@@ -60,6 +60,9 @@ export const patroni: Contender = {
     await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
   },
   move,
+  restart: async (playground, { name }) => {
+    await patronictl(playground, name, 'restart', cluster, '--force');
+  },
   settle: (playground, signal) => waitUntilNothingMissing(() => missing(playground), settlesWithinMs, signal),
   restore: async (playground, lost, _primary, signal) => {
     await playground.start(lost.name);

@@ -85,8 +85,9 @@ async function measureContender(contender: Contender, options: PeersOptions): Pr
   return withPlayground<Results>(choice, async (playground) => {
     await contender.begin(playground, signal);
     const series: Series[] = [];
-    for (const method of contender.methods)
-      series.push(await measureMethod(playground, contender, method, options));
+    // The methods differ in how fast they notice a new primary, which a restart in place does not bring.
+    for (const method of options.event === 'restart' ? contender.methods.slice(0, 1) : contender.methods)
+      series.push(...await measureMethod(playground, contender, method, options));
     return { series, versions: await versionsOf(playground, [...sharedPackages, ...contender.packages]) };
   });
 }
@@ -96,20 +97,25 @@ async function measureMethod(
   contender: Contender,
   method: ConnectionMethod,
   options: PeersOptions,
-): Promise<Series> {
-  const { runs, print, signal } = options;
+): Promise<readonly Series[]> {
+  const { event, runs, print, signal } = options;
   await method.prepare?.(playground, signal);
-  const found: PeerRun[] = [];
+  // A restart alternates with a switchover, so that both meet the same noise.
+  const beside = { event: 'switchover', key: `${method.key}_switchover`, title: `${method.title}, a switchover` } as const;
+  const kinds = [{ event, key: method.key, title: method.title }, ...(event === 'restart' ? [beside] : [])];
+  const found = kinds.map((kind) => ({ ...kind, runs: [] as PeerRun[] }));
   for (let number = 1; number <= runs; number++) {
-    const seen = await observeWithRetries(playground, contender, method, options);
-    const run = peerRun(seen);
-    print(`${method.title}, run ${number}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
-    for (const line of [...distinctFailures(seen), ...rateWarnings(run.rate)]) print(`  ${line}`);
-    if (options.event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
-    else await contender.settle(playground, signal);
-    found.push(run);
+    for (const kind of found) {
+      const seen = await observeWithRetries(playground, contender, method, { ...options, event: kind.event });
+      const run = peerRun(seen);
+      print(`${kind.title}, run ${number}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
+      for (const line of [...distinctFailures(seen), ...rateWarnings(run.rate)]) print(`  ${line}`);
+      if (event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
+      else await contender.settle(playground, signal);
+      kind.runs.push(run);
+    }
   }
-  return { key: method.key, title: method.title, figures: summarisePeer(found) };
+  return found.map(({ key, title, runs: all }) => ({ key, title, figures: summarisePeer(all) }));
 }
 
 /** Retries if the cluster manager refuses the switchover. This is safe: a refusal leaves the cluster unchanged. */

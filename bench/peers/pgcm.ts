@@ -34,6 +34,7 @@ export function pgcm(
     ],
     begin: repairCluster,
     move,
+    restart,
     settle: async (playground, signal) => {
       await waitUntilHealthy(playground, signal, rejoinMs).catch(async () => {
         signal.throwIfAborted();
@@ -51,4 +52,10 @@ async function move(playground: Playground, _primary: unknown, signal: AbortSign
   const end = lines.slice(-8).map(({ text }) => `    ${text}`);
   const message = [`pgcm failover on ${host} ended with status ${status}:`, ...end].join('\n');
   throw status === refused ? new Refused(message) : new Error(message);
+}
+
+async function restart(playground: Playground): Promise<void> {
+  const host = await commandHost(playground, await rolesOf(playground));
+  const { status, stdout, stderr } = await playground.exec(host, ['pgcm', 'restart'], { timeoutMs: 300_000 });
+  if (status !== 0) throw new Error(`pgcm restart on ${host} ended with status ${status}: ${stdout}${stderr}`);
 }

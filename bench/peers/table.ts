@@ -10,6 +10,7 @@ export interface Row {
 
 const captions: Readonly<Record<PeerEvent, string>> = {
   switchover: 'planned switchover',
+  restart: 'restart of all members',
   loss: "loss of the primary's host",
 };
 

@@ -16,7 +16,17 @@ import { oneOf, runProgram, UsageError, wholeNumber } from './program.js';
 import { benchStart } from './start.js';
 import { stopwatch } from './with-playground.js';
 
-const benchNames = ['switchover', 'loss', 'idle', 'peers', 'routes', 'outage', 'start', 'pooler', 'restart'] as const;
+const benchNames = [
+  'switchover',
+  'loss',
+  'idle',
+  'peers',
+  'routes',
+  'outage',
+  'start',
+  'pooler',
+  'restart',
+] as const;
 
 const status = await runProgram('bench', async (signal) => {
   const { values, positionals } = readOptions(process.argv.slice(2));

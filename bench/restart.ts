@@ -10,7 +10,15 @@ export interface RestartReport extends Omit<PeersReport, 'bench' | 'event'> {
 export async function benchRestart(options: Omit<PeersOptions, 'event'>): Promise<RestartReport> {
   const only = options.only.length > 0 ? options.only : ['pgcm-native', 'patroni'];
   const { clients, versions, contenders } = await benchPeers({ ...options, only, event: 'restart' });
-  const [restart, switchover] = ['pgcm_native', 'pgcm_native_switchover'].map((key) => contenders[key]?.max_wait_ms.median);
+  const [restart, switchover] = ['pgcm_native', 'pgcm_native_switchover'].map(
+    (key) => contenders[key]?.max_wait_ms.median,
+  );
   const ratio = restart === undefined || switchover === undefined ? undefined : restart / switchover;
-  return { bench: 'restart', clients, versions, contenders, wait_ratio: ratio && Math.round(ratio * 100) / 100 };
+  return {
+    bench: 'restart',
+    clients,
+    versions,
+    contenders,
+    wait_ratio: ratio && Math.round(ratio * 100) / 100,
+  };
 }

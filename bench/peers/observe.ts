@@ -56,13 +56,15 @@ export async function observe(
     const eventTime = machineClock();
     if (event === 'loss') await playground.kill(from.name);
     else if (event === 'switchover') await contender.move(playground, from, signal);
-    else if (contender.restart === undefined) throw new Error(`${contender.name} has no command for a restart`);
+    else if (contender.restart === undefined)
+      throw new Error(`${contender.name} has no command for a restart`);
     else await contender.restart(playground, from);
     await waitForClients(load, clients, signal);
     await delay(leadMs, undefined, { signal });
     const view = await stopLoad(load);
     const to = await primaryOf(playground);
-    if (to.name === from.name && event !== 'restart') throw new Error(`${contender.name}: ${from.name} is still the primary`);
+    if (to.name === from.name && event !== 'restart')
+      throw new Error(`${contender.name}: ${from.name} is still the primary`);
     return { ...{ from, to, eventTime, targets, ...view }, present: await idsOnNode(playground, to.name) };
   } finally {
     load.kill();

@@ -87,7 +87,7 @@ async function measureContender(contender: Contender, options: PeersOptions): Pr
     const series: Series[] = [];
     // The methods differ in how fast they notice a new primary, which a restart in place does not bring.
     for (const method of options.event === 'restart' ? contender.methods.slice(0, 1) : contender.methods)
-      series.push(...await measureMethod(playground, contender, method, options));
+      series.push(...(await measureMethod(playground, contender, method, options)));
     return { series, versions: await versionsOf(playground, [...sharedPackages, ...contender.packages]) };
   });
 }
@@ -101,7 +101,11 @@ async function measureMethod(
   const { event, runs, print, signal } = options;
   await method.prepare?.(playground, signal);
   // A restart alternates with a switchover, so that both meet the same noise.
-  const beside = { event: 'switchover', key: `${method.key}_switchover`, title: `${method.title}, a switchover` } as const;
+  const beside = {
+    event: 'switchover',
+    key: `${method.key}_switchover`,
+    title: `${method.title}, a switchover`,
+  } as const;
   const kinds = [{ event, key: method.key, title: method.title }, ...(event === 'restart' ? [beside] : [])];
   const found = kinds.map((kind) => ({ ...kind, runs: [] as PeerRun[] }));
   for (let number = 1; number <= runs; number++) {

@@ -44,7 +44,11 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
     etcd.close();
   }
   const revoke = ` To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`;
-  const rest = isWitness ? '' : data === '' ? revoke : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
+  const rest = isWitness
+    ? ''
+    : data === ''
+      ? revoke
+      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
   stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
   return 0;
 };

@@ -9,7 +9,7 @@ import { clientUrl, etcdAccess } from './configuration.js';
 import { acceptHosts, configureDatabaseHost } from './database-host.js';
 import { answers, createUsers, reading, startFirstMember, stopDebiansEtcd, withEtcd } from './etcd.js';
 import { keepCopies, openExisting } from './existing.js';
-import { installedEtcd, installedPostgres } from './host.js';
+import { installedEtcd, installedPostgres, type Host } from './host.js';
 import { readAuthority, signOwnCertificate } from './identity.js';
 import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';

@@ -83,7 +83,8 @@ describe('an operation whose planner or member is killed', () => {
       it(`a higher max_connections arrives although the ${what} dies in the phase ${phase}`, async () => {
         const { outcome } = await run({}, phase, strike);
         assert.equal(outcome?.result, 'done', `${outcome?.message ?? ''}\n${cluster.story()}`);
-        for (const member of cluster.members) assert.equal(await member.ask('SHOW max_connections'), String(limit));
+        for (const member of cluster.members)
+          assert.equal(await member.ask('SHOW max_connections'), String(limit));
       });
     }
 

@@ -20,9 +20,11 @@ export const etcdRights = {
     readwrite: ['lock', 'request', 'history'],
     read: ['route', 'topology', 'proxies', 'proxiesSeen', 'coordination'],
   },
+  'hand-over': { read: ['entitlement', 'coordination'] },
   cleanup: { readwrite: ['lock', 'request', 'proxiesSeen'], read: ['proxies', 'coordination'] },
   create: { readwrite: ['entitlement'], read: ['coordination'] },
   maintenance: { readwrite: ['coordination'] },
+  config: { readwrite: ['coordination'], read: ['journal'] },
   adopt: { readwrite: ['entitlement', 'topology'], read: ['coordination'] },
   status: {
     read: [

@@ -58,9 +58,7 @@ describe('the command line', () => {
   it('accepts "config show" as an alias for show-config', () => {
     assert.equal(parsed('config show').topic, 'show-config');
     assert.equal(parsed('--etcd-timeout 1s config --lock-timeout 1s show').topic, 'show-config');
-    assert.deepEqual(problems('config'), [
-      'config: the only command that begins with this word is `pgcm config show`',
-    ]);
+    assert.equal(parsed('config list').topic, 'config');
     assert.deepEqual(problems('config', 'show', 'x'), ['"x": unexpected argument']);
   });
 

@@ -31,7 +31,8 @@ describe('the roles in etcd', () => {
       'stop-postgres',
       'vip',
     ];
-    const users = commandNames.filter((name) => !others.includes(name));
+    const likeConfig = ['member', 'restart', 'reload', 'rebuild', 'operations', 'cancel'];
+    const users = commandNames.filter((name) => ![...others, ...likeConfig].includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());
   });
 });

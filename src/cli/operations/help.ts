@@ -24,7 +24,7 @@ export const operationTexts = {
     statuses: operationStatuses,
   },
   member: {
-    summary: "set a member's priority, its zone, and whether it serves readers",
+    summary: "set a member's priority and zone, or keep readers away",
     about: [
       'priority=0..100: the standby with the highest priority is synchronous, and becomes the next primary. The default is ' +
         '50. A member with 0 is never promoted. zone=NAME: a standby in another zone than the primary comes first. ' +

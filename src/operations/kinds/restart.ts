@@ -47,7 +47,9 @@ export const restart: Planner = {
 
   next(world) {
     const [member] = inOrder(world, world.operation.todo);
-    if (member === undefined) return step('verify', '', { orders: orders(world, 'look', present(world)) });
+    if (member === undefined) {
+      return untilAllRun(world) ?? step('verify', '', { orders: orders(world, 'look', present(world)) });
+    }
     if (member !== world.primary) return step('spare', '', { spared: member });
     if (!isAlone(world) || !has(world, 'force')) return step('move', '', { from: member });
     return step('alone', `restarting ${member}. ${ALONE_EFFECT}`, {
@@ -117,6 +119,12 @@ function describe(world: World, todo: readonly string[]): string {
     lines.push('restart the standbys once the primary has the lower limits');
   }
   return `pgcm would ${lines.join('. Then it would ')}`;
+}
+
+/** A member that does not run cannot say whether it needs another restart. */
+function untilAllRun(world: World): Next | undefined {
+  const down = scope(world).find((name) => name !== world.primary && !streams(world, name));
+  return down === undefined || has(world, 'force') ? undefined : waitFor(world, down, 'streams again');
 }
 
 function done({ operation }: World, member: string): Next {

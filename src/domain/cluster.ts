@@ -146,6 +146,11 @@ export interface BuiltInManager {
     signal: AbortSignal,
   ) => Promise<void>;
 
+  /** What the local PostgreSQL has last told the control loop, and when it was asked. Undefined if it gave no answer. */
+  readonly observedRole?:
+    | (() => { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined)
+    | undefined;
+
   readonly syncPolicy?: () => SyncPolicy;
 
   /** The longest time for which the host of the primary has not answered this member. */

@@ -125,6 +125,7 @@ function publishingParts(
   const cluster = new ClusterWatch(manager, outside.allows);
   const monitor = new PostgresMonitor({
     ...{ postgres, manager, dataDirectory, log },
+    observed: manager.builtIn?.observedRole,
     onChange: () => publisher.hurry(),
     onLost: () => {
       if (manager.builtIn?.handover?.isUnderWay !== true) topologies.onLost();

@@ -1,7 +1,8 @@
 import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope, PoolMode } from '../domain/bouncer.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
-import { abortError, runWithDeadline, sleep, withEither } from '../util/deadline.js';
+import { runWithDeadline, sleep, withEither } from '../util/deadline.js';
 import { inLanes } from '../util/lanes.js';
+import { until } from '../util/until.js';
 import { PgBouncerConnections } from './connections.js';
 import {
   ALREADY_PAUSED,
@@ -212,14 +213,13 @@ export class PgBouncer implements Bouncer {
    * - Once anybody has run WAIT_CLOSE, PgBouncer 1.18 and 1.24 answer every PAUSE at once.
    */
   async #untilDrained(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    for (;;) {
-      const pools = await this.#console.ask('SHOW POOLS', signal);
-      const inUse = (row: Row): number => this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
-      if (!pools.some((row) => this.#isIn(scope, row) && inUse(row) > 0)) return;
-      if ((await sleep(DRAIN_CHECK_INTERVAL, signal)) === 'aborted') {
-        throw abortError(signal, `PgBouncer at ${this.name}: waiting for open transactions`);
-      }
-    }
+    const inUse = (row: Row): number => this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
+    const isDrained = async (): Promise<boolean> =>
+      !(await this.#console.ask('SHOW POOLS', signal)).some(
+        (row) => this.#isIn(scope, row) && inUse(row) > 0,
+      );
+    const what = `PgBouncer at ${this.name}: waiting for open transactions`;
+    await until(isDrained, { what, every: DRAIN_CHECK_INTERVAL }, signal);
   }
 
   /**

@@ -3,9 +3,8 @@ import type { Bouncer, BouncerDatabase } from '../domain/bouncer.js';
 import type { PrimaryDatabases } from '../domain/bouncer-config.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { abortError, sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
+import { until } from '../util/until.js';
 
 const VERIFY_INTERVAL: Milliseconds = 20;
 /** How long to wait for a RELOAD to take effect. A successful RELOAD takes only milliseconds. */
@@ -74,23 +73,18 @@ export class BouncerReloader {
   }
 
   async #verify(written: WrittenRoute, signal: AbortSignal): Promise<void> {
-    const deadline = monotonic() + VERIFY_LIMIT;
-    for (;;) {
-      const mismatch = await this.check(written, signal);
-      if (mismatch === undefined) return;
-      if (monotonic() >= deadline) {
-        throw new PgcmError(
-          'refused',
-          `PgBouncer at ${this.bouncer.name} did not switch to the primary ${written.address} ` +
-            `within ${formatDuration(VERIFY_LIMIT)} after RELOAD: ${mismatch}. ` +
-            'The log of PgBouncer says why it has not accepted the config file',
-          { retryable: true },
-        );
-      }
-      if ((await sleep(VERIFY_INTERVAL, signal)) === 'aborted') {
-        throw abortError(signal, `PgBouncer at ${this.bouncer.name}: checking the result of RELOAD`);
-      }
-    }
+    let mismatch: string | undefined;
+    const matches = async (): Promise<boolean> =>
+      (mismatch = await this.check(written, signal)) === undefined;
+    const what = `PgBouncer at ${this.bouncer.name}: checking the result of RELOAD`;
+    if (await until(matches, { what, every: VERIFY_INTERVAL, limit: VERIFY_LIMIT }, signal)) return;
+    throw new PgcmError(
+      'refused',
+      `PgBouncer at ${this.bouncer.name} did not switch to the primary ${written.address} ` +
+        `within ${formatDuration(VERIFY_LIMIT)} after RELOAD: ${mismatch ?? ''}. ` +
+        'The log of PgBouncer says why it has not accepted the config file',
+      { retryable: true },
+    );
   }
 }
 

@@ -15,7 +15,7 @@ import { signLocalCertificate } from './identity.js';
 import type { InitOptions } from './init-options.js';
 import { places, ports } from './places.js';
 import { readAs } from './postgres-files.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import { withClientRules } from './takeover/client-rules.js';
 import { keepCopy } from './takeover/copies.js';
 import { groupReadable, worldReadable, type System } from './system.js';
@@ -105,7 +105,7 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   await system.run('systemctl', ['enable', '--quiet', unit]);
   await system.run('systemctl', ['restart', unit]);
   const advice = 'Look at its log: journalctl --unit pgbouncer';
-  await until('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
+  await insist('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
 }
 
 /** Empties the list of users that `pgcm proxy` has written, because it has passwords. */
@@ -137,7 +137,7 @@ async function pooledAnswers(system: System, signal: AbortSignal): Promise<boole
 
 function untilWritten(system: System, { ini }: LocalEndpoint, signal: AbortSignal): Promise<void> {
   const isWritten = async (): Promise<boolean> => (await system.read(ini)) !== undefined;
-  return until(`waiting until pgcm proxy has written ${ini}`, 30_000, isWritten, PROXY_ADVICE, signal);
+  return insist(`waiting until pgcm proxy has written ${ini}`, 30_000, isWritten, PROXY_ADVICE, signal);
 }
 
 /**
@@ -151,6 +151,6 @@ export async function waitForProxy(etcdEndpoints: readonly string[], given: Init
   await withEtcd(etcdEndpoints, given, (etcd) => {
     const registry = new EtcdProxyRegistry(etcd, reading, log);
     const isReady = async (): Promise<boolean> => (await registry.list(signal)).proxies.some(isReadyHere);
-    return until('waiting for pgcm proxy', 30_000, isReady, PROXY_ADVICE, signal);
+    return insist('waiting for pgcm proxy', 30_000, isReady, PROXY_ADVICE, signal);
   });
 }

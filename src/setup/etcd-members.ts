@@ -9,7 +9,7 @@ import { LOG_ADVICE, UNIT, withEtcd } from './etcd.js';
 import type { Host } from './host.js';
 import type { InitOptions } from './init-options.js';
 import { places, ports } from './places.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import { worldReadable, type System } from './system.js';
 
 /**
@@ -43,7 +43,7 @@ async function withJoinLock<T>(
   };
   const advice = `To see which host is joining: etcdctl get ${key}`;
   try {
-    await until('waiting for another host to finish joining', 600_000, isOwn, advice, signal);
+    await insist('waiting for another host to finish joining', 600_000, isOwn, advice, signal);
     return await work();
   } finally {
     await lease.release(signal);
@@ -63,7 +63,7 @@ export async function dropAbandoned(etcd: Etcd, signal: AbortSignal): Promise<vo
     return true;
   };
   await withJoinLock(etcd, hostname(), signal, () =>
-    until('removing a member of etcd that never started', 60_000, areRemoved, LOOK_ELSEWHERE, signal),
+    insist('removing a member of etcd that never started', 60_000, areRemoved, LOOK_ELSEWHERE, signal),
   );
 }
 
@@ -86,7 +86,7 @@ export function joinEtcd(etcd: Etcd, given: InitOptions): Promise<boolean> {
       await letLearnerVote(await admin.members(signal), given);
       return true;
     };
-    await until(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOG_ADVICE, signal);
+    await insist(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOG_ADVICE, signal);
     return true;
   });
 }
@@ -114,7 +114,7 @@ async function takeSeat(admin: EtcdAdmin, given: InitOptions): Promise<readonly 
     await admin.addLearner(peerUrl(host.address), signal);
     return false;
   };
-  await until(`adding ${host.name} to etcd`, 120_000, isSettled, LOOK_ELSEWHERE, signal);
+  await insist(`adding ${host.name} to etcd`, 120_000, isSettled, LOOK_ELSEWHERE, signal);
   return members;
 }
 
@@ -162,7 +162,7 @@ async function startMember(
     return own !== undefined && own.name !== '' && isRunning(own, given);
   };
   const advice = `Check that the ports ${ports.etcdClients} and ${ports.etcdMembers} are open between the database hosts. ${LOG_ADVICE}`;
-  await until(`starting etcd on ${host.name}`, 60_000, runs, advice, signal);
+  await insist(`starting etcd on ${host.name}`, 60_000, runs, advice, signal);
 }
 
 async function isRunning({ clientUrls }: EtcdMember, given: Access): Promise<boolean> {

@@ -7,7 +7,7 @@ import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
 import type { Host } from './host.js';
 import type { InitOptions } from './init-options.js';
 import { places } from './places.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import { worldReadable, type System } from './system.js';
 
 export const UNIT = 'pgcm-etcd';
@@ -69,7 +69,7 @@ export async function startFirstMember(
   const known = await system.read(places.etcdSettings);
   if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), worldReadable);
   await system.enable(UNIT);
-  await until('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
+  await insist('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
   if (known !== undefined && known !== etcdSettings(start)) return;
   // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
   // etcd data.

@@ -4,7 +4,7 @@ import { readSecrets } from './cluster-secrets.js';
 import { debianClusterOf } from './debian/cluster.js';
 import { editAsPostgres } from './postgres-files.js';
 import { sql } from './postgres.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import type { System } from './system.js';
 import { certificateOf } from './takeover/certificate.js';
 import { keepCopy } from './takeover/copies.js';
@@ -62,7 +62,7 @@ export async function openExisting(system: System, existing: Existing, signal: A
   await edit(files.hba, (text, newline) => withOwnRules(text, newline, ownRules(takeover)));
   await sql(system, place, 'SELECT pg_reload_conf()');
   const hasTls = async (): Promise<boolean> => (await sql(system, place, 'SHOW ssl')) === 'on';
-  await until(
+  await insist(
     'turning on TLS in PostgreSQL',
     10_000,
     hasTls,

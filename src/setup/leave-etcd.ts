@@ -5,7 +5,7 @@ import type { Etcd } from '../etcd/client/client.js';
 import { letLearnerVote } from './etcd-members.js';
 import { withEtcd } from './etcd.js';
 import type { LeaveOptions } from './leave-options.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import type { System } from './system.js';
 
 const ANSWER_TIMEOUT: Milliseconds = 5_000;
@@ -41,7 +41,7 @@ export async function handOverEtcd(given: LeaveOptions, system: System): Promise
       await letLearnerVote(await admin.members(signal), access);
       return true;
     };
-    return until('giving the other host a vote in etcd', 60_000, votes, 'See: pgcm status', signal);
+    return insist('giving the other host a vote in etcd', 60_000, votes, 'See: pgcm status', signal);
   }
   const silent = await withEtcd(voters, access, (other) => other.silentMembers(ANSWER_TIMEOUT, signal));
   if (silent.length * 2 < voters.length) return;

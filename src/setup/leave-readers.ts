@@ -1,7 +1,7 @@
 import { haveLeft, READERS_QUERY, type Readers } from '../domain/readers.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
-import { abortError, sleep } from '../util/deadline.js';
+import { until } from '../util/until.js';
 import { runningIn } from './postmaster.js';
 import { sql } from './postgres.js';
 import type { System } from './system.js';
@@ -26,9 +26,9 @@ export async function untilReadersLeft(system: System, data: string, signal: Abo
 /** Waits until `count` shows that the readers have left, or fails. */
 export async function untilNoReaders(count: () => Promise<Readers>, signal: AbortSignal): Promise<void> {
   const began = monotonic();
-  while (monotonic() - began < LIMIT) {
+  const areGone = async (): Promise<boolean> => {
     const readers = await count().catch(() => undefined);
-    if (readers === undefined || haveLeft(readers, monotonic() - began)) return;
-    if ((await sleep(INTERVAL, signal)) === 'aborted') throw abortError(signal, 'waiting for readers');
-  }
+    return readers === undefined || haveLeft(readers, monotonic() - began);
+  };
+  await until(areGone, { what: 'waiting for readers', every: INTERVAL, limit: LIMIT }, signal);
 }

@@ -16,7 +16,7 @@ import { untilReadersLeft } from './leave-readers.js';
 import { places } from './places.js';
 import { stopPostgres } from './postmaster.js';
 import { hostStore, readRoster } from './roster.js';
-import { until, type Step } from './steps.js';
+import { insist, type Step } from './steps.js';
 import type { System } from './system.js';
 import type { LeaveOptions } from './leave-options.js';
 
@@ -51,7 +51,7 @@ export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveO
     return true;
   };
   // Retry, because etcd refuses to remove members for a few seconds after any etcd member has started.
-  await until(`removing ${name} from the members of etcd`, 60_000, isRemoved, 'See: pgcm status', signal);
+  await insist(`removing ${name} from the members of etcd`, 60_000, isRemoved, 'See: pgcm status', signal);
 }
 
 /** Whether `pgcm remove` has removed this database host. Its name may then belong to another host. */

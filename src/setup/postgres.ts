@@ -7,7 +7,7 @@ import { readSecrets, type ClusterSecrets, type Place } from './cluster-secrets.
 import { guardFromDebian } from './debian/guard.js';
 import { prepareFolders } from './debian/folders.js';
 import { places } from './places.js';
-import { until } from './steps.js';
+import { insist } from './steps.js';
 import { CREATE_RULES_FUNCTION } from './takeover/client-rules.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from './system.js';
 
@@ -42,7 +42,7 @@ export async function startSupervise(system: System): Promise<void> {
 export async function waitForPrimary(system: System, server: Local, signal: AbortSignal): Promise<void> {
   const isPrimary = async (): Promise<boolean> =>
     (await sql(system, server, 'SELECT pg_is_in_recovery()')) === 'f';
-  await until('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
+  await insist('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
 }
 
 /**
@@ -61,7 +61,7 @@ export async function waitForCopy(
     if (own !== undefined) report(own.doing);
     return own?.streams === true;
   };
-  await until('waiting for the copy of the data', 24 * 3_600_000, streams, SEE_LOG_ADVICE, signal);
+  await insist('waiting for the copy of the data', 24 * 3_600_000, streams, SEE_LOG_ADVICE, signal);
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */

@@ -1,8 +1,8 @@
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
-import { abortError, sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
+import { until } from '../util/until.js';
 
 /** One step of an installation. It is safe to repeat a step: it skips work that is already done. */
 export interface Step {
@@ -50,26 +50,27 @@ const POLL_INTERVAL: Milliseconds = 200;
  * @param advice what the administrator should do after a timeout; appended to the error message
  * @throws PgcmError with the code `timed-out` after `limit`. If the last check threw, the message includes its error.
  */
-export async function until(
+export async function insist(
   what: string,
   limit: Milliseconds,
   check: () => Promise<boolean>,
   advice: string,
   signal: AbortSignal,
 ): Promise<void> {
-  const end = monotonic() + limit;
-  for (;;) {
-    let problem = '';
+  let problem = '';
+  const holds = async (): Promise<boolean> => {
+    problem = '';
     try {
-      if (await check()) return;
+      return await check();
     } catch (error) {
       if (!(error instanceof PgcmError) || hasCode(error, 'refused')) throw error;
       problem = `: ${describeError(error)}`;
+      return false;
     }
-    if (monotonic() > end) {
-      const why = `pgcm gave up after ${formatDuration(limit)}${problem}`;
-      throw new PgcmError('timed-out', `${what}: ${why}. ${advice}`);
-    }
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, what);
-  }
+  };
+  if (await until(holds, { what, every: POLL_INTERVAL, limit }, signal)) return;
+  throw new PgcmError(
+    'timed-out',
+    `${what}: pgcm gave up after ${formatDuration(limit)}${problem}. ${advice}`,
+  );
 }

@@ -3,7 +3,7 @@ import type { Mandate } from '../domain/mandate.js';
 import type { NodeApi } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
-import { sleep } from '../util/deadline.js';
+import { retry } from '../util/retry.js';
 import type { SwitchoverContext } from './context.js';
 
 /**
@@ -40,15 +40,10 @@ const RETRY_INTERVAL: Milliseconds = 100;
  * `pgcm supervise` (up to a second). Use this function only for idempotent requests.
  * If `signal` is aborted, this function stops retrying and throws the last error.
  */
-export async function retryRequest<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
-  for (;;) {
-    try {
-      return await ask();
-    } catch (error) {
-      if (signal.aborted || !hasCode(error, 'unavailable')) throw error;
-      if ((await sleep(RETRY_INTERVAL, signal)) === 'aborted') throw error;
-    }
-  }
+export function retryRequest<T>(signal: AbortSignal, ask: () => Promise<T>): Promise<T> {
+  return retry(ask, { min: RETRY_INTERVAL, max: RETRY_INTERVAL }, signal, (error) =>
+    hasCode(error, 'unavailable'),
+  );
 }
 
 /**

@@ -13,27 +13,44 @@ export function backoffDelay(attempt: number, { min, max }: Backoff): Millisecon
 }
 
 /**
- * Retries `work` until it succeeds or the signal is aborted.
- * @param onError called after each error, with the delay until the next attempt
- * @returns undefined if the signal was aborted
+ * Retries `work` until it succeeds.
+ * @param shouldRetry called after each error, with the delay until the next attempt
+ * @throws the last error, if `shouldRetry` declines or the signal is aborted
  */
+export async function retry<T>(
+  work: (signal: AbortSignal) => Promise<T>,
+  backoff: Backoff,
+  signal: AbortSignal,
+  shouldRetry: (error: unknown, retryIn: Milliseconds, attempt: number) => boolean,
+): Promise<T> {
+  for (let attempt = 0; ; attempt += 1) {
+    try {
+      return await work(signal);
+    } catch (error) {
+      const delay = backoffDelay(attempt, backoff);
+      if (signal.aborted || !shouldRetry(error, delay, attempt)) throw error;
+      if ((await sleep(delay, signal)) === 'aborted') throw error;
+    }
+  }
+}
+
+/** `retry()` for a daemon, which retries after any error. @returns undefined if the signal was aborted */
 export async function retryForever<T>(
   work: (signal: AbortSignal) => Promise<T>,
   backoff: Backoff,
   signal: AbortSignal,
   onError: (error: unknown, retryIn: Milliseconds, attempt: number) => void,
 ): Promise<{ readonly value: T } | undefined> {
-  for (let attempt = 0; !signal.aborted; attempt += 1) {
-    try {
-      return { value: await work(signal) };
-    } catch (error) {
-      // The signal may have been aborted while `work` ran. The cast is needed because TypeScript assumes that `aborted`
-      // is still false, as it was in the loop condition.
-      if ((signal as { aborted: boolean }).aborted) return undefined;
-      const delay = backoffDelay(attempt, backoff);
-      onError(error, delay, attempt);
-      await sleep(delay, signal);
-    }
-  }
-  return undefined;
+  if (signal.aborted) return undefined;
+  const always: Parameters<typeof retry>[3] = (...failure) => {
+    onError(...failure);
+    return true;
+  };
+  return retry(work, backoff, signal, always).then(
+    (value) => ({ value }),
+    (error: unknown) => {
+      if (signal.aborted) return undefined;
+      throw error;
+    },
+  );
 }

@@ -3,7 +3,7 @@ import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { EtcdVipStore } from '../etcd/stores/vip-store.js';
 import { reading } from '../setup/etcd.js';
 import type { Host } from '../setup/host.js';
-import { until } from '../setup/steps.js';
+import { insist } from '../setup/steps.js';
 import type { System } from '../setup/system.js';
 import { VIP_UNIT } from '../setup/virtual-address.js';
 import { requireKeepalived } from './follow.js';
@@ -64,7 +64,7 @@ export async function changeVip(
   if (vip === '') return;
   const answers = async (): Promise<boolean> => (await observeVip(given, signal)).answer !== undefined;
   const advice = `To see why, run on ${host.name}: journalctl --unit ${VIP_UNIT}`;
-  await until(`waiting for PgBouncer on the virtual address ${vip}`, 30_000, answers, advice, signal);
+  await insist(`waiting for PgBouncer on the virtual address ${vip}`, 30_000, answers, advice, signal);
 }
 
 /**

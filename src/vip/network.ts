@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import { z } from 'zod';
 import { PgcmError } from '../domain/errors.js';
 import type { Host } from '../setup/host.js';
-import { until } from '../setup/steps.js';
+import { insist } from '../setup/steps.js';
 import type { System } from '../setup/system.js';
 
 /** An IPv4 address on an interface of this host. */
@@ -109,7 +109,7 @@ export async function ownerOf(
     return false;
   };
   const advice = `Check the interface: ip link show ${device}`;
-  await until(`asking whether a host has the address ${address}`, 30_000, isSettled, advice, signal);
+  await insist(`asking whether a host has the address ${address}`, 30_000, isSettled, advice, signal);
   return owner;
 }
 

@@ -6,6 +6,7 @@ import type { Probe } from '../../src/domain/node-api.js';
 import type { PostgresInspection } from '../../src/domain/inspection.js';
 import type { Postgres, PostgresState, Replication } from '../../src/domain/postgres.js';
 import { PostgresMonitor } from '../../src/member/observing/postgres-monitor.js';
+import { monotonic } from '../../src/util/clock.js';
 import { FakeLog } from '../fakes/log.js';
 import { inspection } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
@@ -106,6 +107,29 @@ describe('the PostgreSQL monitor', () => {
     assert.equal(watch.systemIdentifier, '18446744073709551615');
     assert.equal(await watch.dataDirectory(never), '/data');
     assert.equal(watch.replication.kind, 'unknown');
+  });
+
+  it("uses the control loop's reading while it shows no change, and otherwise asks", async () => {
+    const own = new FakePostgres();
+    own.now = standby(1);
+    let [inRecovery, age, turns] = [true, 0, 0];
+    const sharing = new PostgresMonitor({
+      ...{
+        postgres: own,
+        manager: { dataDirectory: () => Promise.resolve(undefined) },
+        dataDirectory: '',
+        log,
+      },
+      ...{ onChange: () => undefined, onTurn: () => (turns += 1) },
+      observed: () => ({ inRecovery, at: monotonic() - age }),
+    });
+    running = Promise.all([running, sharing.run(stop.signal)]).then(() => undefined);
+    await eventually(() => turns > 2);
+    assert.equal(own.asked, 1);
+    [own.now, inRecovery] = [primary(2), false];
+    await eventually(() => sharing.timeline === 2);
+    [own.now, age] = ['down', 1_000];
+    await eventually(() => sharing.role.kind === 'silent');
   });
 
   it('notices and logs a promotion', async () => {

@@ -3,7 +3,8 @@ import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { StandbyData, Upstream } from '../../domain/server.js';
 import { untilAborted } from '../../util/deadline.js';
-import { Native, type NativeOptions } from '../native/native.js';
+import type { MemberOptions } from '../../member/member.js';
+import { Native } from '../native/native.js';
 import { createFirstRecord } from './first-record.js';
 import { Orders } from './orders.js';
 import { parameterConflicts, type Settings } from './parameters.js';
@@ -13,7 +14,7 @@ export interface OwnAgentConfig extends Settings {
   readonly 'agent-socket': string;
 }
 
-export interface OwnAgentParts extends NativeOptions {
+export interface OwnAgentParts extends MemberOptions {
   /** @throws PgcmError if the member does not answer, or is not a standby */
   readonly askStandby: (member: Upstream, signal: AbortSignal) => Promise<StandbyData>;
   readonly listen: (

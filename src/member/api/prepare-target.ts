@@ -4,7 +4,7 @@ import type { TargetOrder, TargetState } from '../../domain/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import { findTarget } from './move-target.js';
 
 export interface TargetParts {
@@ -34,12 +34,10 @@ export async function prepareTarget(
   if (!(await handover.untilReplayed(member, timeout, signal))) return 'replaying';
   parts.prefer?.(member);
   try {
-    while (!(await isSynchronous(parts, member, signal))) {
-      if (monotonic() > end) return 'not-synchronous';
-      if ((await sleep(POLL_INTERVAL, signal)) === 'aborted')
-        throw abortError(signal, `making ${member} synchronous`);
-    }
-    return 'ready';
+    const polling = { what: `making ${member} synchronous`, every: POLL_INTERVAL, limit: end - monotonic() };
+    return (await until(() => isSynchronous(parts, member, signal), polling, signal))
+      ? 'ready'
+      : 'not-synchronous';
   } finally {
     // A standby that is synchronous stays so without the preference.
     parts.prefer?.(undefined);

@@ -1,52 +1,31 @@
 import type { MoveRequest } from '../../domain/coordination.js';
-import type { EntitlementReading, EntitlementStore } from '../../domain/entitlement.js';
-import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { Log } from '../../domain/log.js';
-import type { CopyProgress, Server, Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
+import { withHeartbeat } from '../../util/heartbeat.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
 import { WakeUp } from '../../util/wake-up.js';
-import type { Chronicle } from './chronicle.js';
+import { DataRepair, upstreamOf, type DataRepairOptions } from './data-repair.js';
 import { decide, type Action, type View } from './decide.js';
 import { Deaths } from './deaths.js';
-import type { Director } from './director.js';
 import type { Handover } from './handover.js';
-import { leaveRecord } from './leave-record.js';
 import type { LocalView } from '../observing/local-view.js';
 import type { Observer } from '../observing/observer.js';
-import type { Orders } from './orders.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
 import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from './settings-keeper.js';
-import { MAX_REPAIR_DELAY, type SharedState } from './shared.js';
+import { MAX_REPAIR_DELAY } from './shared.js';
 import { SlotKeeper } from './slot-keeper.js';
 
-export interface ControlLoopOptions {
-  readonly member: string;
-  readonly shared: SharedState;
-  readonly observer: Observer;
-  readonly server: Server;
+export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
-  readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly promotion: PromotionOptions;
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
   readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
-  readonly director?: Director | undefined;
-  readonly orders?: Orders | undefined;
-  readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
-  /** Called after each check of the cluster's state, and while this member copies data. */
-  readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
-  /**
-   * Tells systemd's watchdog that the loop is alive. Called in each iteration, and every second during a copy or
-   * rewind.
-   */
-  readonly onTurn: () => void;
-  readonly log: Log;
 }
 
 /** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
@@ -66,9 +45,6 @@ const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
 /** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
 const LONG_PROMOTION: Milliseconds = 1_000;
 
-/** How often the loop tells the watchdog that it is alive while pg_basebackup or pg_rewind runs. */
-const WATCHDOG_INTERVAL: Milliseconds = 1_000;
-
 /**
  * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
  * it out. The decision depends only on the current state, so pgcm can be restarted at any time.
@@ -80,6 +56,7 @@ export class ControlLoop implements Service {
   readonly #problems = new LogOnce();
   readonly #slots: SlotKeeper;
   readonly #deaths: Deaths;
+  readonly #data: DataRepair;
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
@@ -103,6 +80,7 @@ export class ControlLoop implements Service {
     this.#options = options;
     this.#slots = new SlotKeeper(options);
     this.#deaths = new Deaths(options);
+    this.#data = new DataRepair(options, () => this.#failures > 0);
   }
 
   /** Starts the next iteration immediately. */
@@ -254,10 +232,10 @@ export class ControlLoop implements Service {
         } else await server.stop('fast', signal);
         return;
       case 'rebuild':
-        await this.#rebuild(primary, local, signal);
+        await this.#data.rebuild(primary, local, signal);
         return;
       case 'hand-over':
-        await this.#keepWatchdogAlive(this.#options.handover?.shutDown(signal) ?? Promise.resolve());
+        await withHeartbeat(this.#options.onTurn, this.#options.handover?.shutDown(signal));
         return;
       case 'follow': {
         const from = upstreamOf(shared, primary);
@@ -266,11 +244,10 @@ export class ControlLoop implements Service {
         return;
       }
       case 'copy':
-        await this.#leaveRecord(signal);
-        await this.#copy(primary, local, signal);
+        await this.#data.fill(primary, local, signal);
         return;
       case 'repair':
-        await this.#repair(primary, local, signal);
+        await this.#data.repair(primary, local, signal);
         return;
       case 'promote':
         await this.#promote(local, view.isRequested ? shared.requested : undefined, signal);
@@ -292,20 +269,6 @@ export class ControlLoop implements Service {
       `PostgreSQL on ${member} kept running while ${primary} replaced it. So the host was only paused or cut off. ` +
       'If that happens often, raise silence-timeout';
     chronicle?.note('needless-failover', text);
-  }
-
-  async #rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, orders } = this.#options;
-    const work = async (on: AbortSignal): Promise<void> => {
-      await this.#leaveRecord(on);
-      await server.stop('fast', signal);
-      await this.#copy(primary, { ...local, state: 'stopped', streams: false }, on);
-    };
-    // After any other error, such as the loss of the primary, the copy begins again.
-    await orders?.obey(work, signal).catch((error: unknown) => {
-      if (!hasCode(error, 'refused')) throw error;
-      orders.refuse(error);
-    });
   }
 
   /**
@@ -336,70 +299,6 @@ export class ControlLoop implements Service {
     }
   }
 
-  /**
-   * Repairs this member's data with pg_rewind, or with a full copy from the primary. Stops PostgreSQL cleanly first, as
-   * pg_rewind requires.
-   */
-  async #repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, director, log } = this.#options;
-    const { difference: why, needsCopy } = observer.stream;
-    const began = monotonic();
-    const allowed = director?.repairs ?? { rewind: true, copy: true };
-    await this.#leaveRecord(signal);
-    await server.stop('fast', signal);
-    if (needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
-    try {
-      await this.#keepWatchdogAlive(server.rewind(upstreamOf(shared, primary), signal));
-      log.info(
-        events.nativeRepaired,
-        { primary, why },
-        `pg_rewind has repaired the following problem: ${why}`,
-      );
-      this.#options.chronicle?.note(
-        'repair',
-        `pg_rewind has repaired ${this.#options.member}: ${why}`,
-        monotonic() - began,
-      );
-    } catch (error) {
-      if (!hasCode(error, 'refused') || !allowed.copy) throw error;
-      const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
-      log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
-      await this.#copy(primary, local, signal);
-    }
-  }
-
-  async #copy(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
-    const began = monotonic();
-    if (this.#failures === 0) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
-    const onProgress = ({ copied, total }: CopyProgress): void => {
-      const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
-      orders?.answerWithoutData();
-      onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
-    };
-    await this.#keepWatchdogAlive(server.copy(upstreamOf(shared, primary), onProgress, signal));
-    log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
-    chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
-  }
-
-  /**
-   * Waits for a copy or rewind, which may take hours. Keeps calling `onTurn`, so that the watchdog does not consider
-   * the loop stuck.
-   */
-  async #keepWatchdogAlive(work: Promise<void>): Promise<void> {
-    const timer = setInterval(this.#options.onTurn, WATCHDOG_INTERVAL);
-    try {
-      await work;
-    } finally {
-      clearInterval(timer);
-    }
-  }
-
-  #leaveRecord(signal: AbortSignal): Promise<void> {
-    const { store, member, shared } = this.#options;
-    return leaveRecord(store, member, (reading: EntitlementReading) => shared.see(reading), signal);
-  }
-
   async #onFailure(error: unknown, signal: AbortSignal): Promise<void> {
     const text = describeError(error);
     const delay = backoffDelay(this.#failures, RETRY);
@@ -412,11 +311,4 @@ export class ControlLoop implements Service {
     // `#wake.wait()` early, and cut the backoff short. So use `sleep()` here.
     await sleep(delay, signal);
   }
-}
-
-/** @throws PgcmError `unavailable` if the member is not in the member list in etcd */
-function upstreamOf(shared: SharedState, name: string): Upstream {
-  const found = shared.upstream(name);
-  if (found === undefined) throw new PgcmError('unavailable', `the address of ${name} is not known yet`);
-  return found;
 }

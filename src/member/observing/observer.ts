@@ -78,6 +78,8 @@ export class Observer {
    * has. A full copy from the primary would destroy those changes.
    */
   hasOwnChanges = false;
+  /** PostgreSQL's answer to the last query, and the time of that query. */
+  role: { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined;
   /** Whether PostgreSQL answered the last query. */
   get acceptsQueries(): boolean {
     return this.#answered !== undefined && this.unansweredSince === undefined;
@@ -195,12 +197,14 @@ export class Observer {
     const state = await server.look(signal);
     this.hasOwnChanges = state.kind === 'unfinished' && state.isIntact;
     if (state.kind !== 'running') {
-      this.#answered = undefined;
+      [this.#answered, this.role] = [undefined, undefined];
       this.unansweredSince = undefined;
       this.stream.forget();
       return { ...nothing, local: this.#withoutPostmaster(state) };
     }
+    const at = monotonic();
     const role = await local.read(signal);
+    this.role = role.kind === 'answered' ? { inRecovery: role.inRecovery, at } : undefined;
     if (role.kind === 'starting') {
       const starting = { ...this.#withoutAnswer(role), recovery: await server.recovery() };
       return { ...nothing, local: starting, isGuarded: state.isGuarded };

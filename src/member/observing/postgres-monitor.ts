@@ -1,4 +1,4 @@
-import type { ClusterManager } from '../../domain/cluster.js';
+import type { BuiltInManager, ClusterManager } from '../../domain/cluster.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -15,6 +15,8 @@ import { WakeUp } from '../../util/wake-up.js';
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
   readonly manager: Pick<ClusterManager, 'dataDirectory'>;
+  /** The control loop's last reading, if pgcm runs PostgreSQL. */
+  readonly observed?: BuiltInManager['observedRole'];
   /** The option postgres-data-dir, or an empty string if it is not set. */
   readonly dataDirectory: string;
   readonly log: Log;
@@ -37,6 +39,9 @@ export type ReplicaReading =
   | { readonly kind: 'known'; readonly replication: Replication; readonly at: Milliseconds };
 
 const INTERVAL: Milliseconds = 250;
+
+/** The control loop of a healthy member reads the role twice a second. */
+const OBSERVED_MAX_AGE: Milliseconds = 600;
 
 /** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
 const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
@@ -172,10 +177,10 @@ export class PostgresMonitor implements Service {
   }
 
   async #check(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+    for (let isRoutine = false; !signal.aborted;) {
       const began = monotonic();
       try {
-        await this.#checkRole(signal);
+        if (!isRoutine || !this.#takeObserved()) await this.#checkRole(signal);
         this.#isLost = false;
       } catch (error) {
         this.#onSilence(error);
@@ -188,20 +193,42 @@ export class PostgresMonitor implements Service {
       // A failed check closes the connection, and a closed connection triggers an immediate check through `now()`.
       // Discard that trigger, or this loop would repeat the failing check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
-      await this.#checkNow.wait(monotonic() < this.#expectingUntil ? often : INTERVAL, signal);
+      const isExpecting = monotonic() < this.#expectingUntil;
+      isRoutine =
+        (await this.#checkNow.wait(isExpecting ? often : INTERVAL, signal)) === 'timed-out' && !isExpecting;
     }
+  }
+
+  /**
+   * While nothing changes, the control loop's reading serves both. The monitor asks by itself in any doubt, and while
+   * the loop is busy, for example with a promotion.
+   */
+  #takeObserved(): boolean {
+    const seen = this.#options.observed?.();
+    if (seen === undefined || monotonic() - seen.at > OBSERVED_MAX_AGE) return false;
+    if (this.#role.kind !== 'answered' || !this.#isKnown(seen.inRecovery)) return false;
+    if (seen.at > this.#role.at) this.#noteAnswer(seen.inRecovery, seen.at);
+    return true;
+  }
+
+  #noteAnswer(inRecovery: boolean, at: Milliseconds): void {
+    this.#role = { kind: 'answered', inRecovery, at };
+    this.#answeredAt = at;
+  }
+
+  /** Whether the last probe still describes a server with this role. */
+  #isKnown(inRecovery: boolean): boolean {
+    const isPromotionComplete = this.#promotedSince !== undefined || this.#standbyTimeline === undefined;
+    const isSame = inRecovery === this.#inRecovery && this.#timeline !== undefined;
+    return isSame && (inRecovery || isPromotionComplete);
   }
 
   async #checkRole(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;
     const at = monotonic();
     const { inRecovery } = await postgres.state(signal);
-    this.#role = { kind: 'answered', inRecovery, at };
-    this.#answeredAt = at;
-    const isPromotionComplete = this.#promotedSince !== undefined || this.#standbyTimeline === undefined;
-    const isSame = inRecovery === this.#inRecovery && this.#timeline !== undefined;
-    if (isSame && (inRecovery || isPromotionComplete)) return;
-    this.#learn(await postgres.probe(signal));
+    this.#noteAnswer(inRecovery, at);
+    if (!this.#isKnown(inRecovery)) this.#learn(await postgres.probe(signal));
   }
 
   #learn(probe: Probe): void {

@@ -1,6 +1,5 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import { PgBouncer } from '../console.js';
 import { ConsoleClient, type ConsoleOptions } from '../console-connection.js';
 
@@ -21,10 +20,13 @@ export class ReadOnlyBouncer extends PgBouncer {
   }
 
   override async reload(signal: AbortSignal): Promise<void> {
-    const end = monotonic() + LONGEST_LOGIN;
-    const isLoggingIn = async (): Promise<boolean> =>
-      (await this.#console.ask('SHOW POOLS', signal)).some((pool) => Number(pool['sv_login']) > 0);
-    while ((await isLoggingIn()) && monotonic() < end) await sleep(CHECK_INTERVAL, signal);
+    const areLoggedIn = async (): Promise<boolean> =>
+      !(await this.#console.ask('SHOW POOLS', signal)).some((pool) => Number(pool['sv_login']) > 0);
+    await until(
+      areLoggedIn,
+      { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_LOGIN },
+      signal,
+    );
     await this.#console.ask('RELOAD', signal);
   }
 }

@@ -1,8 +1,7 @@
 import { PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import type { Session } from '../client/connection.js';
 import { brokenLines, unblockReloads } from './ignored-reloads.js';
 import { quoteText, setWhileRunning, type Settings } from './settings.js';
@@ -26,16 +25,20 @@ export async function applySettings(
   if ((await brokenLines(connection)).length > 0) await unblockReloads(connection, log);
   await setWhileRunning(connection, settings);
   const values = Object.entries(settings).map(([name, value]) => `(${quoteText(name)}, ${quoteText(value)})`);
-  const end = monotonic() + RELOAD_LIMIT;
-  for (;;) {
+  let names: readonly string[] = [];
+  const areInUse = async (): Promise<boolean> => {
     const rows = await connection.query(
       `SELECT name FROM (VALUES ${values.join(', ')}) AS wanted (name, value) WHERE current_setting(name) <> value`,
     );
-    if (rows.length === 0) return;
-    if (monotonic() > end) {
-      const names = rows.map(({ name }) => String(name)).join(', ');
-      throw new PgcmError('refused', `PostgreSQL does not use pgcm's value of ${names}, even after a reload`);
-    }
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'waiting for a reload');
-  }
+    names = rows.map(({ name }) => String(name));
+    return names.length === 0;
+  };
+  if (
+    await until(areInUse, { what: 'waiting for a reload', every: POLL_INTERVAL, limit: RELOAD_LIMIT }, signal)
+  )
+    return;
+  throw new PgcmError(
+    'refused',
+    `PostgreSQL does not use pgcm's value of ${names.join(', ')}, even after a reload`,
+  );
 }

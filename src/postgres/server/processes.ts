@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { geteuid, kill } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 
 /**
  * A process that uses a data directory. The functions in this file find such processes by reading /proc, without
@@ -68,20 +67,19 @@ export async function killProcesses(
   timeout: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
-  const end = monotonic() + timeout;
-  for (;;) {
-    const left = await findProcesses(dataDirectory);
-    if (left.length === 0) return;
+  let left: readonly DataProcess[] = [];
+  const areGone = async (): Promise<boolean> => {
+    left = await findProcesses(dataDirectory);
     for (const { pid } of left) sendSignal(pid, 'SIGKILL');
-    const pids = left.map(({ pid }) => pid).join(', ');
-    if (monotonic() > end) {
-      throw new PgcmError(
-        'timed-out',
-        `the processes ${pids} still use ${dataDirectory} after SIGKILL. They are probably stuck in disk I/O: check the disks of this host`,
-      );
-    }
-    if ((await sleep(2, signal)) === 'aborted') throw abortError(signal, `killing the processes ${pids}`);
-  }
+    return left.length === 0;
+  };
+  if (await until(areGone, { what: "killing PostgreSQL's processes", every: 2, limit: timeout }, signal))
+    return;
+  const pids = left.map(({ pid }) => pid).join(', ');
+  throw new PgcmError(
+    'timed-out',
+    `the processes ${pids} still use ${dataDirectory} after SIGKILL. They are probably stuck in disk I/O: check the disks of this host`,
+  );
 }
 
 /** @returns whether the process still existed */

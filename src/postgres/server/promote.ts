@@ -6,6 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import {
   isStarting,
   placeOf,
@@ -166,18 +167,17 @@ async function waitUntil(
   limit: Milliseconds,
   signal: AbortSignal,
 ): Promise<'done' | 'timed-out'> {
-  const end = monotonic() + limit;
   let unblockAt = monotonic() + BLOCKER_GRACE;
-  while (!(await isDone(connection))) {
-    if (monotonic() > end) return 'timed-out';
-    if (monotonic() > unblockAt) {
-      await connection.query(END_BLOCKERS);
-      await connection.query(WAKE_STARTUP);
-      unblockAt = monotonic() + BLOCKER_GRACE;
-    }
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'promoting PostgreSQL');
-  }
-  return 'done';
+  const check = async (): Promise<boolean> => {
+    if (await isDone(connection)) return true;
+    if (monotonic() <= unblockAt) return false;
+    await connection.query(END_BLOCKERS);
+    await connection.query(WAKE_STARTUP);
+    unblockAt = monotonic() + BLOCKER_GRACE;
+    return false;
+  };
+  const polling = { what: 'promoting PostgreSQL', every: POLL_INTERVAL, limit };
+  return (await until(check, polling, signal)) ? 'done' : 'timed-out';
 }
 
 /** Proves that the new primary can write to its disk. Returns its WAL flush position. */

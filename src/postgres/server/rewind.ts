@@ -4,8 +4,7 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/wal-position.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import { isInArchive } from './archive.js';
 import { checkSameCluster, compareEnd, endOf, filesWith } from './compare.js';
 import { conninfoTo } from './conninfo.js';
@@ -67,18 +66,19 @@ async function untilCheckpoint(
   from: Upstream,
   signal: AbortSignal,
 ): Promise<PrimaryWal> {
-  const end = monotonic() + CHECKPOINT_LIMIT;
-  for (;;) {
-    const wal = await readPrimaryWal(options, from, signal);
-    if (wal.checkpointTimeline === wal.timeline) return wal;
-    if (monotonic() > end) {
-      throw new PgcmError(
-        'unavailable',
-        `${from.name} has completed no checkpoint since its promotion, and pg_rewind needs one: run CHECKPOINT there`,
-      );
-    }
-    if ((await sleep(500, signal)) === 'aborted') throw abortError(signal, 'waiting for a checkpoint');
-  }
+  let wal!: PrimaryWal;
+  const isComplete = async (): Promise<boolean> => {
+    wal = await readPrimaryWal(options, from, signal);
+    return wal.checkpointTimeline === wal.timeline;
+  };
+  if (
+    await until(isComplete, { what: 'waiting for a checkpoint', every: 500, limit: CHECKPOINT_LIMIT }, signal)
+  )
+    return wal;
+  throw new PgcmError(
+    'unavailable',
+    `${from.name} has completed no checkpoint since its promotion, and pg_rewind needs one: run CHECKPOINT there`,
+  );
 }
 
 /**

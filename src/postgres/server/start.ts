@@ -7,8 +7,7 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
 import { prepareArchive } from './left-wal.js';
@@ -182,19 +181,22 @@ async function launch(options: ServerOptions, settings: Settings): Promise<numbe
 }
 
 /** Waits until PostgreSQL accepts connections. Returns false if it is still starting after STARTUP_LIMIT. */
-async function untilReady(
+function untilReady(
   options: ServerOptions,
   postmaster: DataProcess,
   output: StartupLog,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const end = monotonic() + STARTUP_LIMIT;
-  while (!(await isReady(options.dataDirectory, postmaster))) {
+  const hasStarted = async (): Promise<boolean> => {
+    if (await isReady(options.dataDirectory, postmaster)) return true;
     if (!isAlive(postmaster)) throw await output.failure();
-    if (monotonic() > end) return false;
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'starting PostgreSQL');
-  }
-  return true;
+    return false;
+  };
+  return until(
+    hasStarted,
+    { what: 'starting PostgreSQL', every: POLL_INTERVAL, limit: STARTUP_LIMIT },
+    signal,
+  );
 }
 
 /** The postmaster writes its state to the eighth line of postmaster.pid. It is `standby` if hot_standby is off. */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import { readControlFile } from './control-file.js';
 import type { ServerOptions } from './options.js';
 import {
@@ -87,11 +87,13 @@ async function untilGone(
   signal: AbortSignal,
   meanwhile: () => Promise<void> = () => Promise.resolve(),
 ): Promise<void> {
-  const end = monotonic() + limit;
-  while (isAlive(postmaster) && monotonic() < end) {
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'stopping PostgreSQL');
-    await meanwhile();
-  }
+  let isFirst = true;
+  const isGone = async (): Promise<boolean> => {
+    if (!isFirst) await meanwhile();
+    isFirst = false;
+    return !isAlive(postmaster);
+  };
+  await until(isGone, { what: 'stopping PostgreSQL', every: POLL_INTERVAL, limit }, signal);
 }
 
 /** If a walsender sends nothing for this long after the shutdown checkpoint, pgcm terminates it. */

@@ -1,6 +1,5 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
+import { until } from '../../util/until.js';
 import type { Connection } from '../client/connection.js';
 import { findProcess, isAlive, type DataProcess } from './processes.js';
 
@@ -28,16 +27,15 @@ export async function recoveryProcesses(connection: Connection): Promise<Recover
  * confirmed the shutdown checkpoint, which is the last record. The wait reads /proc, which costs less than a query.
  * @returns false if `limit` has passed
  */
-export async function untilStreamEnds(
+export function untilStreamEnds(
   { receiver }: RecoveryProcesses,
   limit: Milliseconds,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const end = monotonic() + limit;
-  while (receiver !== undefined && isAlive(receiver)) {
-    if (monotonic() > end) return false;
-    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted')
-      throw abortError(signal, 'waiting for the shutdown of the old primary');
-  }
-  return true;
+  const what = 'waiting for the shutdown of the old primary';
+  return until(
+    () => receiver === undefined || !isAlive(receiver),
+    { what, every: POLL_INTERVAL, limit },
+    signal,
+  );
 }

@@ -10,6 +10,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
+import { until } from '../../util/until.js';
 
 /**
  * The barrier is a value of synchronous_standby_names that blocks all commits: it requires more standbys than can ever
@@ -38,7 +39,7 @@ export function isSettled({ walsenders }: ReplicationSnapshot, standbys: Readonl
  * synchronous_standby_names.
  */
 export async function untilBarrierInUse(session: ReplicationSession, signal: AbortSignal): Promise<void> {
-  await until('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
+  await insist('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
     isBarrierInUse(await session.look(signal)),
   );
 }
@@ -54,7 +55,7 @@ export async function settle(
   standbys: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<void> {
-  await until('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
+  await insist('every walsender uses the new synchronous_standby_names', BLOCKED_LIMIT, signal, async () =>
     isSettled(await session.look(signal), standbys),
   );
 }
@@ -118,7 +119,7 @@ export async function prove(
   const left = (): Milliseconds => Math.max(1, end - monotonic());
   await untilFlushed(session, standbys, isMember, left(), signal);
   await second.commit(signal);
-  await until('the second test transaction waits for a standby', left(), signal, async () =>
+  await insist('the second test transaction waits for a standby', left(), signal, async () =>
     (await session.waiting([second.pid], signal)).has(second.pid),
   );
   const position = await untilFlushed(session, standbys, isMember, left(), signal);
@@ -192,7 +193,7 @@ async function untilFlushed(
         followsBarrier(one.place) &&
         least(one.sent, one.flushed) >= position,
     );
-  await until(
+  await insist(
     `these standbys have flushed all WAL: ${[...standbys].join(', ')}`,
     within,
     signal,
@@ -208,17 +209,15 @@ function least(sent = 0n, flushed = 0n): bigint {
   return sent < flushed ? sent : flushed;
 }
 
-async function until(
+async function insist(
   what: string,
   within: Milliseconds,
   signal: AbortSignal,
   isTrue: () => Promise<boolean>,
 ): Promise<void> {
-  const end = monotonic() + within;
-  while (!(await isTrue())) {
-    if (monotonic() > end) throw new PgcmError('timed-out', `timed out waiting until ${what}`);
-    await pause(POLL_INTERVAL, signal);
-  }
+  if (await until(isTrue, { what: `waiting until ${what}`, every: POLL_INTERVAL, limit: within }, signal))
+    return;
+  throw new PgcmError('timed-out', `timed out waiting until ${what}`);
 }
 
 async function pause(ms: Milliseconds, signal: AbortSignal): Promise<void> {

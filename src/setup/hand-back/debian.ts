@@ -6,7 +6,7 @@ import { endGuard } from '../debian/guard.js';
 import { editAsPostgres } from '../postgres-files.js';
 import { sql } from '../postgres.js';
 import { configured } from '../postmaster.js';
-import { until } from '../steps.js';
+import { insist } from '../steps.js';
 import type { System } from '../system.js';
 import { configFileOf, type Tidying } from './database.js';
 
@@ -24,7 +24,7 @@ export async function startWithDebian(given: Tidying & { readonly signal: AbortS
   const isWritable = async (): Promise<boolean> =>
     (await sql(system, secrets.place, 'SELECT pg_is_in_recovery()')) === 'f';
   const advice = `To see why, run: journalctl --unit ${cluster.unit}. Then run pgcm leave again`;
-  await until(`starting PostgreSQL with ${cluster.unit}`, 60_000, isWritable, advice, signal);
+  await insist(`starting PostgreSQL with ${cluster.unit}`, 60_000, isWritable, advice, signal);
   note(
     `${cluster.unit} runs the database now, and starts it at boot. Its configuration is in ${cluster.folder}.`,
   );

@@ -8,7 +8,7 @@ import { guardStep } from '../debian/update.js';
 import { pooledEndpoint } from '../endpoints.js';
 import { signLocalCertificate } from '../identity.js';
 import { places } from '../places.js';
-import { until, type Step } from '../steps.js';
+import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
 import type { FileUpdate, Plan } from './plan.js';
 import { clearUserTimeout, mainPid, raiseFileLimit } from './running-bouncer.js';
@@ -97,7 +97,7 @@ async function settle({ plan: { options, template }, system, note, signal }: Upd
     return !rows.some((row) => isPending(row) && row['changeable'] === 'yes');
   };
   const advice = 'Look at the logs: journalctl --unit pgcm-proxy --unit pgbouncer';
-  await until(`waiting until PgBouncer on ${hostname()} has reloaded`, 30_000, hasReloaded, advice, signal);
+  await insist(`waiting until PgBouncer on ${hostname()} has reloaded`, 30_000, hasReloaded, advice, signal);
   const later = 'at the next restart of pgbouncer.service, which disconnects its clients';
   for (const { key } of rows.filter(isPending)) note(`The new ${String(key)} takes effect ${later}`);
   if (!rows.some(({ key, value }) => key === 'tcp_user_timeout' && Number(value) === 0)) return;

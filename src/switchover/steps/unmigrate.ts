@@ -2,7 +2,7 @@ import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../../util/deadline.js';
+import { retry } from '../../util/retry.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apisFirst, mandateOf } from '../nodes.js';
@@ -34,12 +34,12 @@ export const unmigrate: Undo<SwitchoverContext> = {
 };
 
 /** Asks one node after another to cancel the move in the cluster manager. Returns the first node that succeeds. */
-async function removeThrough(
+function removeThrough(
   context: SwitchoverContext,
   apis: readonly NodeApi[],
   signal: AbortSignal,
 ): Promise<NodeApi> {
-  for (;;) {
+  const tryEach = async (): Promise<NodeApi> => {
     const failures: unknown[] = [];
     for (const api of apis) {
       try {
@@ -50,9 +50,11 @@ async function removeThrough(
         failures.push(error);
       }
     }
-    const error = new PgcmError('unavailable', failures.map(describeError).join('; '));
-    if ((await sleep(RETRY_INTERVAL, signal)) === 'aborted') throw error;
-  }
+    throw new PgcmError('unavailable', failures.map(describeError).join('; '));
+  };
+  return retry(tryEach, { min: RETRY_INTERVAL, max: RETRY_INTERVAL }, signal, (error) =>
+    hasCode(error, 'unavailable'),
+  );
 }
 
 async function verify(

@@ -10,11 +10,21 @@ export const onlyInFullRun = 'it restarts and reboots a cluster of installed hos
 describe('operations on installed hosts, while pooled clients work', () => {
   let hosts: Hosts;
   let writers: Writers;
+  let readers: ReturnType<Hosts['run']>[];
   before(async () => {
     hosts = await bootReadmeHosts({ name: 't-operations', isInstalled: true });
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
     writers = await Writers.start(hosts, ['app1']);
+    // \watch ends at the first error.
+    readers = ['6432', '6434'].map((port) =>
+      hosts.run(
+        'app1',
+        `echo 'select max(id) from written_on_app1 \\watch 0.1' >/run/read.sql && echo $$ >/run/reader-${port}.pid && ` +
+          `exec env PGPASSFILE=/etc/pgcm/app.pgpass psql -XAtq -h localhost -p ${port} -U app app -f /run/read.sql`,
+        { timeoutMs: 1_800_000 },
+      ),
+    );
   });
   after(() => hosts.end());
 
@@ -100,7 +110,15 @@ describe('operations on installed hosts, while pooled clients work', () => {
     assert.doesNotMatch(await pgcm('history'), /has replaced/);
   });
 
-  it('no client has seen an error, and no row is lost', () => writers.stopAndCheck());
+  it('no client has seen an error, and no row is lost', async () => {
+    await writers.stopAndCheck();
+    const { status } = await hosts.run('app1', 'kill $(cat /run/reader-*.pid)');
+    for (const { stdout, stderr } of await Promise.all(readers)) {
+      assert.doesNotMatch(stdout + stderr, /psql|error|fatal/i, stderr + stdout.slice(-500));
+      assert.ok(new Set(stdout.split('\n')).size > 100, 'the reader has seen few new rows');
+    }
+    assert.equal(status, 0, 'a reader has ended early');
+  });
 
   it('with a witness, two database hosts survive the loss of one', async () => {
     await untilWell(hosts, 'app1');

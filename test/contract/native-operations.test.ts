@@ -91,7 +91,7 @@ describe('operations on a native cluster', () => {
     await pgcm(0, 'config', 'rollback');
     assert.deepEqual(await everywhere('work_mem'), ['8MB', '8MB', '8MB']);
     const file = join(primary.folder, 'edited.toml');
-    writeFileSync(file, (await pgcm(0, 'config', 'list')).replace('8MB', '7MB'));
+    writeFileSync(file, (await primary.pgcm('config', 'list')).stdout.replace('8MB', '7MB'));
     await pgcm(0, 'config', 'edit', file);
     assert.deepEqual(await everywhere('work_mem'), ['7MB', '7MB', '7MB']);
     await pgcm(0, 'config', 'unset', 'work_mem', 'site.note');

@@ -56,7 +56,8 @@ async function move(playground: Playground, _primary: unknown, signal: AbortSign
 
 async function restart(playground: Playground): Promise<void> {
   const host = await commandHost(playground, await rolesOf(playground));
-  const { status, stdout, stderr } = await playground.exec(host, ['pgcm', 'restart'], { timeoutMs: 300_000 });
+  const argv = ['pgcm', 'restart', '--config-file', '/etc/pgcm/config.toml'];
+  const { status, stdout, stderr } = await playground.exec(host, argv, { timeoutMs: 300_000 });
   if (status !== 0)
     throw new Error(`pgcm restart on ${host} ended with status ${status}: ${stdout}${stderr}`);
 }

@@ -43,6 +43,7 @@ test('no acknowledged row is lost in two minutes of random faults and mistakes',
     assert.ok(Number(figures['faults']) >= 6 * options.minutes, JSON.stringify(figures));
     assert.ok(Number(figures['kinds']) > faultKinds.length / 2, JSON.stringify(figures));
     assert.ok(Number(figures['kinds_of_mistakes']) > mistakeKinds.length / 2, JSON.stringify(figures));
+    assert.ok(Number(figures['operations']) > 0, JSON.stringify(figures));
     assert.match(lines.join('\n'), /the restored backup has all \d+ acknowledged rows/);
     assert.ok(Number(figures['acknowledged']) > 1_000, JSON.stringify(figures));
     // A failed run does not reach this line, so its logs are kept.

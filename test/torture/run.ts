@@ -13,6 +13,7 @@ import { collectEvidence, lastErrors } from './evidence.js';
 import { faultKinds, kindsWith, type FaultKind } from './kinds.js';
 import { longestStall, primaryPeriods } from './ledger.js';
 import { MistakeSchedule, needsArchive, type PlannedMistake } from './mistake-schedule.js';
+import { Operations } from './operations.js';
 import type { TortureOptions } from './options.js';
 import { testOutdatedRecord } from './outdated-record.js';
 import { Site } from './site.js';
@@ -102,6 +103,7 @@ class TortureRun {
   readonly #recoveries: number[] = [];
   readonly #absences: number[] = [];
   readonly #administrator: Administrator;
+  readonly #operations: Operations | undefined;
 
   constructor(
     private readonly site: Site,
@@ -110,6 +112,9 @@ class TortureRun {
     private readonly signal: AbortSignal,
   ) {
     this.#administrator = new Administrator(site, options.mistakes, say, signal);
+    // An operation could hide a planted bug.
+    const operates = options.cluster === 'native' && options.plant === undefined;
+    this.#operations = operates ? new Operations(site, options.seed, say) : undefined;
   }
 
   /** Runs storms until the time is up or a check fails. @returns the violations found */
@@ -190,13 +195,17 @@ class TortureRun {
     const watching = switchOn(site, after, say, AbortSignal.any([quiet.signal, this.signal]));
     try {
       const { ended } = await this.#administrator.accompany(mistakes);
-      this.#faults.push(...(await causeFaults(site, storm, say, this.signal)));
+      const [caused] = await Promise.all([
+        causeFaults(site, storm, say, this.signal),
+        this.#operations?.request(),
+      ]);
+      this.#faults.push(...caused);
       isStormy = false;
       await endLeftoverFaults(site);
       await ended;
-      let found = await this.#recover();
+      let found = [...((await this.#operations?.untilEnded()) ?? []), ...(await this.#recover())];
       if (found.length === 0 && (await this.#administrator.afterStorm(mistakes)))
-        found = await this.#recover();
+        found = [...(await this.#recover())];
       return found.length > 0 || storm.absent === undefined ? found : await this.#removeOneNode(storm.absent);
     } finally {
       quiet.abort();
@@ -260,6 +269,7 @@ class TortureRun {
       faults_per_minute: this.#perMinute,
       kinds: new Set(this.#faults).size,
       mistakes: this.#administrator.made.length,
+      operations: this.#operations?.accepted ?? 0,
       kinds_of_mistakes: new Set(this.#administrator.made).size,
       ...{ acknowledged: acknowledged.length, refused: count('refused'), warned: count('warned') },
       primaries: primaryPeriods(acknowledged).length,

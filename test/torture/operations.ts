@@ -1,0 +1,78 @@
+import { machineClock } from '../../bench/clock.js';
+import { Random } from './random.js';
+import type { Site } from './site.js';
+import { seconds } from './timeline.js';
+
+/** The first fault of a storm needs the first seconds for itself. */
+const [earliestMs, latestMs] = [3_000, 6_000];
+const endMs = 180_000;
+const pollMs = 1_000;
+
+type Command = (standby: string, draw: number) => readonly string[];
+
+const commands: readonly Command[] = [
+  () => ['restart'],
+  (standby) => ['rebuild', standby],
+  () => ['failover', '--at', '+8s'],
+  (_, draw) => ['config', 'set', `max_files_per_process=${500 + Math.floor(draw * 400)}`, '--restart'],
+];
+
+/** Lets one operation of a native cluster run into each storm. It may end in any way, but it must end. */
+export class Operations {
+  /** The number of operations that the cluster has accepted. */
+  accepted = 0;
+  readonly #random: Random;
+  #deck: Command[] = [];
+
+  constructor(
+    private readonly site: Site,
+    seed: number,
+    private readonly say: (what: string) => void,
+  ) {
+    this.#random = new Random(seed + 1);
+  }
+
+  /** Call this right before a storm. The command is killed soon, and the cluster goes on without it. */
+  async request(): Promise<void> {
+    if (this.#deck.length === 0) this.#deck = this.#random.shuffled(commands);
+    const [command, draw] = [this.#deck.pop(), this.#random.next()];
+    await this.site.wait(this.#random.between(earliestMs, latestMs));
+    const node = (await this.site.standby(draw)) ?? '';
+    const words = command?.(node, draw) ?? [];
+    const { status, stdout, stderr } = await this.#pgcm(node, ...words);
+    if (status === 0 || stderr.includes('The operation goes on')) this.accepted += 1;
+    this.say(
+      `administrator on ${node}: pgcm ${words.join(' ')}: ${(stdout + stderr).trim().replaceAll('\n', ' ')}`,
+    );
+  }
+
+  /** Call this when the faults are over. @returns the violations found */
+  async untilEnded(): Promise<readonly string[]> {
+    const end = machineClock() + endMs;
+    for (;;) {
+      const [node = ''] = await this.site.nodes();
+      const { stdout, stderr } = await this.#pgcm(node, 'operations');
+      if (stdout.startsWith('No operation')) {
+        const history = await this.#pgcm(node, 'history');
+        const [last = ''] = /^.*: (?:done|refused|undone|stopped).*\n.*/m.exec(history.stdout) ?? [];
+        this.say(`  the operation has ended: ${last.replace(/\s+/g, ' ')}`);
+        return [];
+      }
+      if (machineClock() > end)
+        return [`an operation did not end within ${seconds(endMs)}: ${stdout || stderr}`];
+      await this.site.wait(pollMs);
+    }
+  }
+
+  #pgcm(node: string, ...words: string[]): ReturnType<Site['attempt']> {
+    return this.site.attempt(
+      node,
+      'timeout',
+      '6',
+      'pgcm',
+      ...words,
+      '--config-file',
+      '/etc/pgcm/config.toml',
+    );
+  }
+}

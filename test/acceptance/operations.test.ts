@@ -64,6 +64,8 @@ describe('operations on installed hosts, while pooled clients work', () => {
       t.diagnostic(await pgcm(`config set max_connections=${value} --restart`));
       assert.deepEqual(await everywhere('max_connections'), [value, value, value]);
       assert.equal(await sql(hosts, 'app1', 'show max_connections'), value);
+      await pgcm('reload');
+      assert.doesNotMatch((await hosts.run('pg01', 'pgcm status')).stdout, /pending-restart/);
     }
   });
 

@@ -60,7 +60,9 @@ export async function readFileSettings(connection: Connection): Promise<FileSett
       const message = name === '' || error.includes(name) ? error : `${error} "${name}"`;
       errors.push({ ...place, message, prevents: 'reload' });
     } else if (row['context'] === 'postmaster' && notice?.code === CANT_CHANGE_RUNTIME_PARAM) {
-      pending.push({ name, overridden: row['source'] === 'command line' });
+      const overridden = row['source'] === 'command line';
+      // pgcm turns hot_standby off to lower the limits in a promotion. It has no effect on a primary.
+      if (!overridden || name !== 'hot_standby') pending.push({ name, overridden });
     } else
       errors.push({ ...place, message: notice?.message ?? `invalid value for ${name}`, prevents: 'start' });
   }

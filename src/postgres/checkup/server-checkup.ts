@@ -101,6 +101,9 @@ async function startErrors(
 
 /** Without pg_file_settings, pgcm sees only the changes that a reload has already found. */
 async function pendingSinceReload(connection: Connection): Promise<ServerCheckup['pendingRestart']> {
-  const rows = await connection.query('SELECT name FROM pg_settings WHERE pending_restart ORDER BY 1');
+  const rows = await connection.query(
+    `SELECT name FROM pg_settings
+     WHERE pending_restart AND (name, source) <> ('hot_standby', 'command line') ORDER BY 1`,
+  );
   return rows.map(({ name }) => ({ name: textOf(name), overridden: false }));
 }

@@ -18,6 +18,12 @@ export function operationNotes({
     ...(spec?.members ?? [])
       .filter(({ maintenance }) => maintenance)
       .map(({ name }) => `${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`),
+    ...reports.flatMap(({ name, overridden = [] }) =>
+      overridden.map(
+        (setting) =>
+          `on ${name}, ALTER SYSTEM overrides the value of ${setting} from pgcm config. Run there: ALTER SYSTEM RESET ${setting}`,
+      ),
+    ),
     ...(old.length === 0 || reports.some(({ obeys }) => obeys === undefined) ? [] : [update]),
   ];
 }

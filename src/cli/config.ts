@@ -101,8 +101,14 @@ function unset(given: Given): Promise<number> {
 function edit(given: Given): Promise<number> {
   const { words, context } = given;
   requireWords(words, [0, 1], 'pgcm config edit [FILE]');
-  const use = async (file: string): Promise<number> =>
-    store(given, specFrom((await readTomlFile(file, context.signal)).table, given.spec), 'edit');
+  const use = async (file: string): Promise<number> => {
+    const { table } = await readTomlFile(file, context.signal);
+    if (Object.keys(table).length > 0) return store(given, specFrom(table, given.spec), 'edit');
+    throw new PgcmError(
+      'usage',
+      `${file} is empty, so nothing is changed. To remove all settings, run: pgcm config rollback 0`,
+    );
+  };
   return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
 }
 

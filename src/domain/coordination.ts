@@ -68,6 +68,8 @@ export interface MemberReport {
   readonly drain?: string | undefined;
   /** Set if PostgreSQL's program was replaced since its start. */
   readonly isOldProgram?: boolean | undefined;
+  /** The settings of the spec that ALTER SYSTEM overrides on this member. Absent if there is none. */
+  readonly overridden?: readonly string[] | undefined;
   /** Absent in the reports of builds that know no operations. */
   readonly obeys?: boolean | undefined;
   /** The answer to this member's current order, once it is carried out. */

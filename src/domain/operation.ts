@@ -23,6 +23,8 @@ export interface Answer extends RestartFacts {
   readonly order: string;
   /** Why the order has failed, or ''. */
   readonly problem: string;
+  /** Only in the answer to `check`. */
+  readonly warnings?: readonly string[] | undefined;
   /** The revision of the spec in the member's files. */
   readonly revision: number;
 }

@@ -130,6 +130,12 @@ export interface RestartFacts {
   readonly isOldProgram: boolean;
 }
 
+export interface Checked {
+  /** The changed settings that need a restart. */
+  readonly pending: readonly string[];
+  readonly warnings: readonly string[];
+}
+
 /** Keeps the part of one member's configuration that comes from the spec. */
 export interface Configurator {
   /** The revision in the files, or 0 if the member has never had any settings or rules from a spec. */
@@ -141,10 +147,12 @@ export interface Configurator {
   /**
    * Lets PostgreSQL validate a configuration, and changes nothing.
    * @param addresses those of all members
-   * @returns the changed settings that need a restart
    * @throws PgcmError `refused`
    */
-  check(wanted: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<readonly string[]>;
+  check(wanted: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked>;
+
+  /** The wanted settings that have no effect, because ALTER SYSTEM has set them too. */
+  overridden(wanted: Configuration): Promise<readonly string[]>;
 
   /** @throws PgcmError `refused` if a configuration file has an error. PostgreSQL then does not reload. */
   reload(signal: AbortSignal): Promise<void>;

@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../domain/time.js';
-import { end, step, successors, wait, waitAtMost, type Next, type World } from './planning.js';
+import { end, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
 
 /** The parts that several operations have in common. Each returns undefined when its work is done. */
 
@@ -38,9 +38,13 @@ export const SWITCHOVER_EFFECT =
 export function stopEffect(world: World, member: string): string {
   if (successors(world, member).length > 0)
     return 'Its readers leave first, and other clients notice nothing';
-  return world.isStrict
+  const commits = world.isStrict
     ? 'Commits wait until it is back, because sync-mode is strict and no other standby can confirm them'
     : 'Until it is back, commits are only on the primary, and no failover is possible';
+  const hasOther = world.members.some((name) => name !== member && streams(world, name));
+  return hasOther
+    ? commits
+    : `${commits}. Read-only clients get errors, unless they may fall back to the primary`;
 }
 
 /** Refuses to take the last standby away for long if commits would wait, unless the command has --force. */

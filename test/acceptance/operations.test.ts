@@ -55,6 +55,10 @@ describe('operations on installed hosts, while pooled clients work', () => {
     );
     assert.equal(status, 3);
     assert.match(stdout, /logs in as pgcm_proxy from 10\.0\.0\.4/);
+    assert.match(
+      await pgcm(`config set hba='host app app all reject' --dry-run`),
+      /a rule rejects app, which is connected/,
+    );
     await pgcm('config rollback');
     assert.deepEqual(await everywhere('work_mem'), ['4MB', '4MB', '4MB']);
   });

@@ -74,6 +74,20 @@ describe('operations on a native cluster', () => {
       await pgcm(0, 'config', 'set', 'shared_buffers=20MB', '--dry-run'),
       /restart would be needed for shared_buffers/,
     );
+    const warned = await pgcm(
+      0,
+      'config',
+      'set',
+      'shared_buffers=256',
+      'default_transaction_read_only=on',
+      '--dry-run',
+    );
+    assert.match(
+      warned,
+      /Warning: shared_buffers = 256 has no unit, so it means 256 times 8kB\. Warning: .*writes of clients fail/,
+    );
+    writeFileSync(join(primary.folder, 'empty.toml'), '');
+    assert.match(await pgcm(2, 'config', 'edit', join(primary.folder, 'empty.toml')), /is empty/);
     assert.deepEqual(files(), before);
     assert.ok(!cluster.members.some(({ data }) => existsSync(join(data, 'pgcm.conf'))));
   });
@@ -94,6 +108,10 @@ describe('operations on a native cluster', () => {
     writeFileSync(file, (await primary.pgcm('config', 'list')).stdout.replace('8MB', '7MB'));
     await pgcm(0, 'config', 'edit', file);
     assert.deepEqual(await everywhere('work_mem'), ['7MB', '7MB', '7MB']);
+    await third.ask(`ALTER SYSTEM SET work_mem = '5MB'`);
+    await pgcm(0, 'reload');
+    await soon(async () => String((await cluster.report(third))?.overridden) === 'work_mem');
+    await third.ask('ALTER SYSTEM RESET work_mem');
     await pgcm(0, 'config', 'unset', 'work_mem', 'site.note');
     assert.deepEqual(await everywhere('work_mem'), ['4MB', '4MB', '4MB']);
   });

@@ -77,12 +77,17 @@ function options({ nodes, coordination }: Facts): readonly Finding[] {
 const MOST_SETTINGS = 10;
 
 function settings({ nodes, coordination }: Facts): readonly Finding[] {
+  const managed = valueOf(coordination)?.spec?.settings ?? {};
   const intended = (valueOf(coordination)?.spec?.members ?? []).flatMap((one) => Object.keys(one.settings));
   const members = nodes.flatMap((node) => {
     const server = checkupOf(node)?.server;
     return server === undefined ? [] : [{ member: node.name, ...server }];
   });
-  const all = differing(members, 'the default').filter(([name]) => !intended.includes(name));
+  // `pending-restart` reports these, with the right advice.
+  const pending = members.flatMap(({ pendingRestart }) => pendingRestart.map(({ name }) => name));
+  const isExplained = (name: string): boolean =>
+    intended.includes(name) || (name in managed && pending.includes(name));
+  const all = differing(members, 'the default').filter(([name]) => !isExplained(name));
   const texts = all.slice(0, MOST_SETTINGS).map(([name, text]) => `the setting ${name} differs: ${text}`);
   const rest = all.slice(MOST_SETTINGS).map(([name]) => name);
   if (rest.length > 0) texts.push(`these settings differ, too: ${rest.join(', ')}`);

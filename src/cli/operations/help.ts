@@ -18,7 +18,7 @@ export const operationTexts = {
       'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; history; rollback [REVISION]. ' +
         "NAME is a setting of PostgreSQL, sync-mode or sync-standbys. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
-      'PostgreSQL validates a change on every member, and the standbys try it before the primary. Clients notice nothing.',
+      'PostgreSQL validates a change on every member, and the standbys try it before the primary. No connection is closed.',
       NATIVE,
     ],
     statuses: operationStatuses,

@@ -4,7 +4,7 @@ import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coord
 import { MEMBER_NAME } from '../../domain/entitlement.js';
 import { readerStates } from '../../domain/readers.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
-import { count, flag, id, object, openChoice, shorten, sparse, text } from './json-record.js';
+import { count, flag, id, list, object, openChoice, shorten, sparse, text } from './json-record.js';
 import { settingNames } from './operation-records.js';
 import { StoredRecord } from './stored-record.js';
 
@@ -80,18 +80,30 @@ export const memberReport = new StoredRecord<MemberReport>(
       obeys: flag(
         'Whether the member follows the spec and carries out orders. Earlier builds omit this field.',
       ).optional(),
-      answer: object({
-        order: id('The id of the order.'),
-        problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
-        pending: settingNames('The settings whose new value needs a restart.'),
-        lowered: settingNames('The limits that are configured lower than the value in use.'),
-        is_old_program: flag("Whether PostgreSQL's program was replaced since its start."),
-        revision: count("The revision of the spec in the member's files."),
-      })
+      overridden: settingNames(
+        'The settings of the spec that ALTER SYSTEM overrides. Omitted if there is none.',
+      ).optional(),
+      answer: sparse(
+        object({
+          order: id('The id of the order.'),
+          problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
+          pending: settingNames('The settings whose new value needs a restart.'),
+          lowered: settingNames('The limits that are configured lower than the value in use.'),
+          is_old_program: flag("Whether PostgreSQL's program was replaced since its start."),
+          revision: count("The revision of the spec in the member's files."),
+          warnings: list(
+            text(200, ''),
+            5,
+            'What is valid in a proposal, but probably a mistake. Otherwise omitted.',
+          ).optional(),
+        }),
+        'warnings',
+      )
         .optional()
         .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
     }),
     'isOldProgram',
+    'overridden',
     'obeys',
     'answer',
     'readers',

@@ -23,6 +23,9 @@ export interface OrdersOptions {
 /** How often the files are compared with an unchanged spec. */
 const INTERVAL: Milliseconds = 10_000;
 
+/** A report must stay small. */
+const MOST_WARNINGS = 5;
+
 const PLAIN = { problem: '', pending: [], lowered: [], isOldProgram: false, revision: 0 };
 
 /** The states in which the member has files that the spec can go into. */
@@ -33,6 +36,8 @@ const WITH_DATA: readonly View['local'][] = ['stopped', 'starting', 'standby', '
  * PostgreSQL running. The control loop carries out the others.
  */
 export class Orders {
+  /** See `Configurator.overridden`. */
+  overridden: readonly string[] = [];
   readonly #options: OrdersOptions;
   readonly #problems = new LogOnce();
   #answer: Answer | undefined;
@@ -181,14 +186,17 @@ export class Orders {
     const proposal = running(operations)?.proposal;
     if (order?.kind === 'check' && proposal !== undefined) {
       const addresses = members.map(({ address }) => address);
-      return {
-        ...PLAIN,
-        pending: await configurator.check(configurationOf(proposal, member), addresses, signal),
-      };
+      const { pending, warnings } = await configurator.check(
+        configurationOf(proposal, member),
+        addresses,
+        signal,
+      );
+      return { ...PLAIN, pending, warnings: warnings.slice(0, MOST_WARNINGS) };
     }
     if (wanted !== undefined) {
       this.#applied = { text: JSON.stringify(wanted), at: monotonic() };
       await configurator.apply(wanted, signal);
+      this.overridden = await configurator.overridden(wanted);
     }
     if (order === undefined) return PLAIN;
     const revision = await configurator.revision();

@@ -15,7 +15,7 @@ export interface ReporterOptions {
   readonly diskHangs: () => boolean;
   readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
   /** Undefined if an external cluster manager decides when PostgreSQL runs. */
-  readonly orders?: Pick<Orders, 'answer'> | undefined;
+  readonly orders?: Pick<Orders, 'answer' | 'overridden'> | undefined;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
 
@@ -51,6 +51,7 @@ export class Reporter {
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       ...{ asks: 0, answers: 0 },
       ...(isOldProgram === true && { isOldProgram }),
+      ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
       // An answer goes out only together with the state that has followed the order.
       ...(orders && { obeys: true, answer: orders.answer }),
       ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },

@@ -19,13 +19,16 @@ export const configure: Planner = {
 
   check(world) {
     if (problems(world) !== '') return end('refused', problems(world));
+    const warnings = [...new Set(answers(world).flatMap((answer) => answer.warnings ?? []))];
+    const warning = warnings.map((one) => `. Warning: ${one}`).join('');
     if (has(world, 'dry-run')) {
       const settings = pendingSettings(world);
       const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.`;
-      return end('done', `the change is valid.${restart} Storing it disturbs no client`);
+      return end('done', `the change is valid.${restart} Storing it closes no connection${warning}`);
     }
     const trying = affected(world, present(world)).filter((name) => name !== world.primary);
-    const text = trying.length === 0 ? '' : `trying the change on ${named(trying)}`;
+    const text =
+      (trying.length === 0 ? 'the change is valid' : `trying the change on ${named(trying)}`) + warning;
     // Members follow only a spec that exists, so they need one to go back to.
     return step('try', text, { trying, orders: orders(world, 'look', present(world)) }, world.spec);
   },

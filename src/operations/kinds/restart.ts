@@ -61,6 +61,7 @@ export const restart: Planner = {
   spare(world) {
     const { spared } = world.operation;
     if (spared === world.primary) return step('next', '', { spared: '' });
+    if (!streams(world, spared)) return waitFor(world, spared, `is back, and streams from ${world.primary}`);
     const text = `restarting ${spared}. ${stopEffect(world, spared)}`;
     return untilSpared(world) ?? step('standby', text, { orders: orders(world, 'restart', [spared]) });
   },

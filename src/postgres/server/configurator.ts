@@ -1,9 +1,10 @@
 import { PgcmError } from '../../domain/errors.js';
 import { changedNames } from '../../domain/spec-changes.js';
-import type { Configuration, Configurator, RestartFacts } from '../../domain/spec.js';
+import type { Checked, Configuration, Configurator, RestartFacts } from '../../domain/spec.js';
 import { editable } from '../../util/editable-text.js';
 import { textOf, withConnection, type Row } from '../client/connection.js';
-import { lockout, parseRules, type OwnLogins } from './check-rules.js';
+import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
+import { lockout, parseRules, type OwnLogins, type ParsedRule } from './check-rules.js';
 import { checkSettings, run } from './check-settings.js';
 import { LIMIT_NAMES } from './control-file.js';
 import { brokenLines, describeLine } from './ignored-reloads.js';
@@ -29,6 +30,12 @@ export class PostgresConfigurator implements Configurator {
     return (await storedSettings(this.#options))?.revision ?? 0;
   }
 
+  async overridden({ settings }: Configuration): Promise<readonly string[]> {
+    const altered = await readSettings(this.#options.dataDirectory);
+    // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
+    return Object.keys(settings).filter((name) => /^(?!\+)/.test(altered[name] ?? '+'));
+  }
+
   async apply(wanted: Configuration, signal: AbortSignal): Promise<void> {
     const stored = await storedSettings(this.#options);
     if (stored === undefined && Object.keys(wanted.settings).length + wanted.hba.length === 0) return;
@@ -45,16 +52,10 @@ export class PostgresConfigurator implements Configurator {
     }
   }
 
-  async check(
-    wanted: Configuration,
-    addresses: readonly string[],
-    signal: AbortSignal,
-  ): Promise<readonly string[]> {
+  async check(wanted: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked> {
     const options = this.#options;
     const changed = changedNames((await storedSettings(options))?.settings ?? {}, wanted.settings);
-    const altered = await readSettings(options.dataDirectory);
-    // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
-    const hidden = changed.filter((name) => name in wanted.settings && /^(?!\+)/.test(altered[name] ?? '+'));
+    const hidden = (await this.overridden(wanted)).filter((name) => changed.includes(name));
     if (hidden.length > 0) {
       const reset = hidden.map((name) => `ALTER SYSTEM RESET ${name};`).join(' ');
       throw new PgcmError(
@@ -63,27 +64,36 @@ export class PostgresConfigurator implements Configurator {
       );
     }
     await checkSettings(options, wanted.settings, signal);
-    await this.#checkRules(wanted.hba, addresses, signal);
+    const rules = await this.#checkRules(wanted.hba, addresses, signal);
     const { stdout } = await run(options, ['postgres', '--describe-config'], signal);
     const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
-    return changed.filter((name) =>
-      atStart.some(([one, context]) => one === name && context === 'postmaster'),
+    const [units = [], sessions = []] = await Promise.all(
+      [UNITS, SESSIONS].map((sql) => this.#ask(sql, signal).catch(() => [])),
     );
+    const values = Object.fromEntries(
+      Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
+    );
+    return {
+      pending: changed.filter((name) =>
+        atStart.some(([one, context]) => one === name && context === 'postmaster'),
+      ),
+      warnings: warningsAbout(values, rules, { units, sessions }),
+    };
   }
 
   async #checkRules(
     rules: readonly string[],
     addresses: readonly string[],
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<readonly ParsedRule[]> {
     const hbaFile = await this.#findHbaFile(signal);
     const { text, newline } = editable(await read(hbaFile));
-    if (rules.length === 0 || withRules(text, rules, newline) === text) return;
+    if (rules.length === 0 || withRules(text, rules, newline) === text) return [];
     const parsed = await parseRules(this.#options, hbaFile, rules, signal);
     const logins = await this.#ownLogins(addresses, signal);
     // After a takeover, the rules for pgcm's logins from other hosts come first anyway.
     const found = lockout(parsed, aroundRules(text)[0] === '' ? logins : { ...logins, remote: [] });
-    if (found === undefined) return;
+    if (found === undefined) return parsed;
     const why = `the rule "${rules[found.line - 1] ?? ''}" could lock pgcm out, which logs in as ${found.login}`;
     throw new PgcmError('refused', `${why}. Narrow the rule, or put one for this role before it`);
   }

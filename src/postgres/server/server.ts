@@ -57,6 +57,8 @@ export class PostgresServer implements Server {
    * empty.
    */
   #systemIdentifier: string | undefined;
+  /** The postmaster that pgcm is known to have started. This saves most file reads of an idle member. */
+  #guarded = '';
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
   /** After a promotion, `#finish()` runs the first checkpoint in the background. This controller aborts that call. */
   #finishing = new AbortController();
@@ -97,7 +99,10 @@ export class PostgresServer implements Server {
     const postmaster = await findPostmaster(dataDirectory);
     if (postmaster !== undefined) {
       if (this.#systemIdentifier === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
-      return { kind: 'running', isGuarded: await isRemembered(this.#options, postmaster) };
+      const identity = `${postmaster.pid} ${postmaster.started}`;
+      if (identity !== this.#guarded && (await isRemembered(this.#options, postmaster)))
+        this.#guarded = identity;
+      return { kind: 'running', isGuarded: identity === this.#guarded };
     }
     const unfinished = await unfinishedWork(this.#options);
     if (unfinished !== undefined) return { kind: 'unfinished', isIntact: unfinished === 'refused rewind' };

@@ -18,6 +18,12 @@ export function operationNotes({
     ...(spec?.members ?? [])
       .filter(({ maintenance }) => maintenance)
       .map(({ name }) => `${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`),
+    ...(spec?.members ?? [])
+      .filter(({ name, priority }) => priority === 0 && reports.some((one) => one.name === name))
+      .map(
+        ({ name }) =>
+          `${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=50`,
+      ),
     ...reports.flatMap(({ name, overridden = [] }) =>
       overridden.map(
         (setting) =>

@@ -49,15 +49,12 @@ export class Operations {
   /** Call this when the faults are over. @returns the violations found */
   async untilEnded(): Promise<readonly string[]> {
     const end = machineClock() + endMs;
-    for (;;) {
+    for (let said = ''; ;) {
       const [node = ''] = await this.site.nodes();
       const { stdout, stderr } = await this.#pgcm(node, 'operations');
-      if (stdout.startsWith('No operation')) {
-        const history = await this.#pgcm(node, 'history');
-        const [last = ''] = /^.*: (?:done|refused|undone|stopped).*\n.*/m.exec(history.stdout) ?? [];
-        this.say(`  the operation has ended: ${last.replace(/\s+/g, ' ')}`);
-        return [];
-      }
+      if (stdout.startsWith('No operation')) return [];
+      const state = (stdout || stderr).trim().split('\n').at(-1)?.replace(/\s+/g, ' ') ?? '';
+      if (state !== said) this.say(`  waiting for an operation: ${(said = state)}`);
       if (machineClock() > end)
         return [`an operation did not end within ${seconds(endMs)}: ${stdout || stderr}`];
       await this.site.wait(pollMs);

@@ -23,12 +23,27 @@ export function untilMoved(world: World, wanted = ''): Next | undefined {
   const { operation, primary, entitled } = world;
   const { phase, from, failure } = operation;
   if (primary !== from) return undefined;
-  if (failure !== '') return end('stopped', `the primary is still ${from}: ${failure}`);
+  if (failure !== '') return afterFailure(world);
   const to = wanted || successors(world).find((name) => entitled.includes(name));
   if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted');
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
   if (to === operation.to) return { kind: 'switchover', to };
   return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, { to });
+}
+
+/** A member whose pgcm has just died, or the switchover of an earlier planner, can be in the way for this long. */
+const REFUSAL_PAUSE: Milliseconds = 10_000;
+const MOST_REFUSALS = 3;
+const REFUSED = 'the switchover was refused, and pgcm tries again';
+
+/** Only a switchover that has not got as far as pausing clients is repeated. */
+function afterFailure({ operation: { phase, from, failure, steps }, waited }: World): Next {
+  const refusals = steps.filter((text) => text.startsWith(REFUSED)).length;
+  if (!/^(check|lock):/.test(failure) || refusals + 1 >= MOST_REFUSALS) {
+    return end('stopped', `the primary is still ${from}: ${failure}`);
+  }
+  if (waited < REFUSAL_PAUSE) return wait('pgcm can try the switchover again');
+  return step(phase, `${REFUSED}: ${failure}`, { failure: '' });
 }
 
 export const SWITCHOVER_EFFECT =

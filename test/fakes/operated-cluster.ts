@@ -28,6 +28,8 @@ export class SimulatedCluster {
   late = 0;
   /** This member rejects every setting when it tries it. */
   failsOn = '';
+  /** The next switchovers fail with these messages. */
+  failures: string[] = [];
   turns = 0;
   readonly actions: string[] = [];
   readonly harms: string[] = [];
@@ -123,6 +125,11 @@ export class SimulatedCluster {
   }
 
   #switchOver(to: string): void {
+    const failure = this.failures.shift();
+    if (failure !== undefined) {
+      this.#operation = { ...this.#operation, failure };
+      return;
+    }
     this.actions.push(`switchover ${to}`);
     this.#member(this.#primary).stopped = 2;
     this.#promote(to);

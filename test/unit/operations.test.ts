@@ -49,6 +49,14 @@ describe('the planner of operations', () => {
     assert.equal(new SimulatedCluster(['a']).run({ kind: 'restart', flags: ['force'] }).result, 'done');
   });
 
+  it('repeats a switchover that was refused, but not for ever, and not one that has paused clients', () => {
+    const after = (...failures: string[]) =>
+      Object.assign(new SimulatedCluster(), { failures }).run({ kind: 'restart' }).result;
+    assert.equal(after('check: pgcm on a is down', 'lock: another switchover runs'), 'done');
+    assert.equal(after('check: broken', 'check: broken', 'check: broken'), 'stopped');
+    assert.equal(after('pause: a transaction is too long'), 'stopped');
+  });
+
   it('does not begin an operation long after its time', () => {
     const cluster = new SimulatedCluster();
     cluster.late = 3_600_000;

@@ -119,7 +119,10 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
     const primary = await primaryOf(hosts);
     for (const host of databaseHosts)
       await run(host, [asPostgres(`psql -Xc 'alter system set max_connections = 90'`)]);
-    await run(primary, [inlineCommandOf(page, heading, /maintenance on/), ...restartPrimary]);
+    // As in a login session, the server outlives the command. The test's own unit would take it down.
+    const inSession = (command: string): string =>
+      command.replace('runuser', 'systemd-run --scope --quiet runuser');
+    await run(primary, [inlineCommandOf(page, heading, /maintenance on/), ...restartPrimary.map(inSession)]);
     const status = async (): Promise<string> => (await hosts.run(primary, `${patiently} pgcm status`)).stdout;
     await eventually(
       async () => (await status()).match(/^pg0\d +\S+ +(primary|standby .* streaming) /gm)?.length === 3,

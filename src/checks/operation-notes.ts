@@ -1,5 +1,6 @@
 import type { Coordination } from '../domain/coordination.js';
 import { unfinished } from '../domain/operation.js';
+import { MEMBER_DEFAULTS } from '../domain/spec.js';
 
 /** What `pgcm status` says about operations, the spec and updates of PostgreSQL. */
 export function operationNotes({
@@ -22,7 +23,7 @@ export function operationNotes({
       .filter(({ name, priority }) => priority === 0 && reports.some((one) => one.name === name))
       .map(
         ({ name }) =>
-          `${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=50`,
+          `${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=${MEMBER_DEFAULTS.priority}`,
       ),
     ...reports.flatMap(({ name, overridden = [] }) =>
       overridden.map(

@@ -8,6 +8,7 @@ import { cacheRoot, makePrivate } from './paths.js';
 const packages = {
   nodejs: { name: 'Node.js', mountedAt: () => '/opt/node' },
   postgresql: { name: 'PostgreSQL', mountedAt: (version: string) => `/usr/lib/postgresql/${version}` },
+  seaweedfs: { name: 'SeaweedFS', mountedAt: () => '/opt/seaweedfs' },
 } as const;
 
 export type CondaPackage = keyof typeof packages;
@@ -34,7 +35,7 @@ export function condaFolder(name: CondaPackage, version: string, environment: No
 }
 
 /**
- * Installs a major version of Node.js or PostgreSQL, unless the playground has already cached it.
+ * Installs a major version of one of these programs, unless the playground has already cached it.
  * @returns the installation prefix, or undefined if a download is needed but micromamba is missing
  * @throws PlaygroundError if the installation fails
  */

@@ -31,6 +31,7 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
     'it runs with a recovery target or with lower limits than the primary, or pgcm has not started it',
   isClaimed: ([yes]) =>
     yes === true ? 'a promotion has begun, and may still succeed' : 'no promotion has begun',
+  isHalted: () => 'a restore of the cluster is replacing the data',
   isLeftAlone: () => 'this member is in maintenance',
   order: ([kind]) => `an operation has the order \`${String(kind)}\` for this member`,
   isHandingOver: () => 'the target of a switchover waits for its shutdown',

@@ -1,3 +1,9 @@
+import {
+  backupRequest,
+  backupState,
+  repositoryRecord,
+  verifyState,
+} from '../../src/etcd/stores/backup-records.js';
 import { z } from 'zod';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
@@ -135,6 +141,33 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/journal/specs/REVISION',
     about: 'pgcm keeps the newest 50. `pgcm config history --json` prints a list named `versions`.',
     record: specVersion,
+  },
+  {
+    title: 'The backups',
+    where: '/pgcm/cluster/backups/state',
+    about:
+      'The primary writes this key after each backup, and once a minute. `pgcm backup list --json` prints it as `state`.',
+    record: backupState,
+  },
+  {
+    title: 'The tests of a restore',
+    where: '/pgcm/cluster/backups/verified',
+    about:
+      'The member that has run the test writes this key. `pgcm backup list --json` prints it as `verified`.',
+    record: verifyState,
+  },
+  {
+    title: 'A request for a backup',
+    where: '/pgcm/cluster/backups/requests/KIND',
+    about:
+      '`pgcm backup` and `pgcm restore` write these keys. A request is open until one of the two keys above has its id.',
+    record: backupRequest,
+  },
+  {
+    title: 'A repository',
+    where: '/pgcm/repositories/ID',
+    about: '`pgcm backup setup` writes this key. It has secrets, so application hosts may not read it.',
+    record: repositoryRecord,
   },
   {
     title: 'The topology',

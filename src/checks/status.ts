@@ -1,3 +1,5 @@
+import { backupStanding } from '../domain/backup-standing.js';
+import { oneLine } from '../domain/one-line.js';
 import type { Obstacle } from '../domain/inspection.js';
 import type { Route } from '../domain/route.js';
 import type { FoundLock } from '../domain/stores.js';
@@ -119,6 +121,7 @@ export async function clusterStatus(
   const certificates = certificatesOf(sources, facts);
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
+  const backups = backupStanding(valueOf(facts.coordination) ?? { reports: [] }, now().getTime());
   return {
     takenAt: now().toISOString(),
     wrong: [
@@ -126,11 +129,13 @@ export async function clusterStatus(
       ...certificates
         .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
         .map(describeExpiry),
+      ...backups.wrong.map(oneLine),
     ],
     unknown: unknownIn(facts),
     notes: [
       ...notesAbout(facts),
       ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
+      ...backups.notes.map(oneLine),
       ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
     ],
     route: routeOf(facts),

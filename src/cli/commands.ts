@@ -302,6 +302,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   member: '[list | set MEMBER NAME=VALUE...]',
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
+  backup: 'ACTION [REPOSITORY]',
   maintenance: '[MEMBER]',
   operations: '[ID]',
   cancel: 'ID',

@@ -5,6 +5,7 @@ import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { disableDebianService } from '../postgres/server/debian-service.js';
 import { PostgresServer } from '../postgres/server/server.js';
 import { requireKnownFormat } from '../util/state-format.js';
+import { restore } from './backup/create.js';
 import type { Command } from './context.js';
 import { serverOptions } from './native.js';
 import { coordinationStore, entitlementStore, openEtcd } from './parts.js';
@@ -23,6 +24,10 @@ export const run: Command<'create'> = async ({ config, log, signal, stdout, stde
         coordination: await coordinationStore(etcd, config, log).read(signal),
         server: new PostgresServer(options, log),
         local: (on) => local.read(on),
+        restore:
+          config['from-backup'] === ''
+            ? undefined
+            : (state, on) => restore({ config, etcd, options, say }, state, on),
         say,
       },
       signal,

@@ -1,7 +1,10 @@
+import type { ConfigOf } from '../config/options.js';
+import { PgcmError } from '../domain/errors.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { connectionString } from '../setup/database-host.js';
 import { examine } from '../setup/existing.js';
 import { initSteps } from '../setup/init.js';
+import type { FromBackup } from '../setup/init-options.js';
 import { requirePackage } from '../setup/installation.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
@@ -9,6 +12,8 @@ import { runSteps } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { describeCaveats } from '../setup/takeover/caveats.js';
 import { describeChanges } from '../setup/takeover/changes.js';
+import { kitText, readKit } from './backup/kit.js';
+import { parseTarget } from './backup/target.js';
 import type { Command } from './context.js';
 import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
@@ -20,9 +25,10 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
   const host = await thisHost(config);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
-  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config) };
+  const backup = await fromBackup(config);
+  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup };
   const mayReplaceCertificate = config['replace-certificate'];
-  const data = config.existing || (await unfinishedTakeover(system));
+  const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
   const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
   const steps = [...(await initSteps(given, examined)), ...last];
   stdout.write(
@@ -64,6 +70,16 @@ Move the primary:  pgcm failover
 ${await howToConnect(system, signal)}${warnings}`);
   return 0;
 };
+
+async function fromBackup(config: ConfigOf<'init'>): Promise<FromBackup | undefined> {
+  const { 'from-backup': path, to, force, existing } = config;
+  if (path === '' && to === '') return undefined;
+  if (path === '' || existing !== '')
+    throw new PgcmError('usage', 'usage: pgcm init --from-backup KIT [--to TIME], without --existing');
+  parseTarget(to || 'latest', new Date());
+  const kit = await readKit(path);
+  return { kit: kitText(kit), secrets: kit.secrets, flags: [`--to=${to}`, `--force=${force}`] };
+}
 
 /** The data directory of an interrupted takeover, or ''. It continues even if the second run lacks --existing. */
 async function unfinishedTakeover(system: System): Promise<string> {

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
+import type { LocalBackups } from '../backup/local.js';
 import { Removals } from '../member/control/removals.js';
 import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
@@ -11,6 +12,7 @@ import { MEMBER_NAME } from '../domain/entitlement.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
+import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
 import { memberRegistration } from '../etcd/stores/coordination-store.js';
 import { EtcdJournal } from '../etcd/stores/journal.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
@@ -88,6 +90,11 @@ export async function nativeOptions(
   const server = new PostgresServer(options, log);
   const coordination = coordinationStore(etcd, config, log);
   const recall = seenRecord(stateDirectory, config['postgres-timeout']);
+  const record = entitlementStore(etcd, config, log);
+  const backupStore = new EtcdBackupStore(etcd);
+  let backups: Promise<LocalBackups> | undefined;
+  const loadBackups = async (): Promise<LocalBackups> =>
+    new (await import('../backup/local.js')).LocalBackups(options, { store: backupStore, record });
   return {
     self,
     listen,
@@ -97,7 +104,7 @@ export async function nativeOptions(
     probes: new PostgresLoginProbes(local),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
-    record: entitlementStore(etcd, config, log),
+    record,
     coordination,
     removals: new Removals({
       ...{ self, server, coordination, stateDirectory, log },
@@ -133,6 +140,7 @@ export async function nativeOptions(
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
+    backups: { store: backupStore, local: () => (backups ??= loadBackups()) },
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
   };
@@ -140,7 +148,10 @@ export async function nativeOptions(
 
 /** @throws PgcmError `usage` if an option is missing */
 export function serverOptions(
-  config: Omit<ConfigOf<'create'>, 'standby-password' | 'standby-password-file'> & {
+  config: Omit<
+    ConfigOf<'create'>,
+    'standby-password' | 'standby-password-file' | 'force' | 'from-backup' | 'to'
+  > & {
     readonly 'standby-password'?: string;
   },
 ): ServerOptions {

@@ -8,7 +8,7 @@ export const run: Command<'rebuild'> = async (context) => {
     kind: 'rebuild',
     summary: `rebuild ${members.join('')}`,
     members,
-    flags: flagsOf(config, 'force'),
+    flags: flagsOf(config, 'force', 'use-backup'),
   };
   return withCluster(context, 'rebuild', (opened) => request(context, opened, wish));
 };

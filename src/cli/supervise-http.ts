@@ -124,6 +124,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
       certificates: parts.certificates,
       ...{ version, vitals, etcd, publisher, cluster, postgres, replication, reached, janitor, history },
       ...{ keeper, answers, mostLag, checkups, longestSilence: daemon.longestSilence },
+      coordination: daemon.coordination,
     }),
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,

@@ -12,7 +12,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     task: 'Operate it',
     topics: ['failover', 'config', 'restart', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
   },
-  { task: 'Repair it', topics: ['rebuild', 'cleanup', 'adopt'] },
+  { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
   {
     task: 'Add, update and remove hosts',
     topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
@@ -72,7 +72,31 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: ['pending', 'at', 'dry-run', 'terminate-blockers', 'json'],
   },
   reload: { examples: ['pgcm reload'], options: ['dry-run', 'json'] },
-  rebuild: { examples: ['pgcm rebuild pg03'], options: ['dry-run', 'json'] },
+  rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'dry-run', 'json'] },
+  backup: {
+    examples: [
+      'pgcm backup setup /mnt/backups',
+      'pgcm backup setup s3://backups/shop --s3-region eu-west-1 --encrypt',
+      'pgcm backup list',
+    ],
+    options: [
+      'encrypt',
+      's3-endpoint',
+      's3-region',
+      'backup-time',
+      'keep-backups',
+      'full',
+      'dry-run',
+      'json',
+    ],
+  },
+  restore: {
+    examples: [
+      'pgcm restore --to 2030-01-31T14:05+01:00 --into /var/tmp/old',
+      'pgcm restore --to point:before-release',
+    ],
+    options: ['to', 'into', 'undo', 'discard', 'yes', 'dry-run', 'json'],
+  },
   operations: { examples: ['pgcm operations'], options: ['json'] },
   cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['json'] },
   vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },

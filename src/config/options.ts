@@ -45,6 +45,8 @@ export const commandNames = [
   'restart',
   'reload',
   'rebuild',
+  'backup',
+  'restore',
   'operations',
   'cancel',
   'adopt',
@@ -125,9 +127,18 @@ function passwordFile<const C extends CommandName>(
 }
 
 const daemons = ['supervise', 'proxy'] as const;
-const native = ['supervise', 'create'] as const;
+const native = ['supervise', 'create', 'restore'] as const;
 /** The commands that request an operation, and those that also only look at operations. */
-const requesting = ['config', 'member', 'restart', 'reload', 'rebuild', 'maintenance'] as const;
+const requesting = [
+  'config',
+  'member',
+  'restart',
+  'reload',
+  'rebuild',
+  'maintenance',
+  'backup',
+  'restore',
+] as const;
 const operating = [...requesting, 'operations', 'cancel'] as const;
 /** The commands that may move the primary. */
 const moving = ['failover', 'config', 'restart', 'maintenance'] as const;
@@ -703,14 +714,14 @@ export const options = {
   'postgres-socket-dir': option({
     kind: path('refused'),
     default: '/var/run/postgresql',
-    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
       'The socket folder of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
     default: 5432,
-    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain: 'The port of the local PostgreSQL.',
   }),
   'postgres-user': option({
@@ -785,7 +796,7 @@ export const options = {
   'postgres-data-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['leave', 'supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: ['leave', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
       'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
       'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
@@ -795,13 +806,13 @@ export const options = {
   'postgres-bin-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['supervise', 'create', 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain: 'The folder of the programs of PostgreSQL. If not set: /usr/lib/postgresql/VERSION/bin.',
   }),
   'agent-state-dir': option({
     kind: path('refused'),
     default: '/var/lib/pgcm',
-    commands: ['supervise', 'create', 'adopt', 'cluster-config'],
+    commands: [...native, 'adopt', 'cluster-config'],
     explain:
       'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, the folder ' +
       "holds this member's latest copy of the entitlement record (the list of members that may be " +
@@ -1127,11 +1138,12 @@ export const options = {
       '(ocf:heartbeat:pgsql), the old primary then stays down until an administrator starts it.',
   }),
   to: option({
-    kind: text({ empty: 'allowed' }, 'NODE'),
+    kind: text({ empty: 'allowed' }, 'TARGET'),
     default: '',
-    commands: ['failover'],
+    commands: ['failover', 'restore', 'init', 'create'],
     explain:
-      'The member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
+      'restore, init and create: where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore ' +
+      'point, or latest. failover: the member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
       'any healthy standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
   }),
   'dry-run': option({
@@ -1146,7 +1158,7 @@ export const options = {
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'renew', ...requesting],
+    commands: ['failover', 'renew', 'init', 'create', ...requesting],
     explain:
       'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
       'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
@@ -1179,6 +1191,123 @@ export const options = {
     default: '',
     commands: ['config'],
     explain: 'Sets or unsets a value for this member only. Such a value overrides the one for all members.',
+  }),
+  'backup-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two backups, such as 6h or 1d. At first it is 1d.',
+  }),
+  'backup-time': option({
+    kind: text({ empty: 'allowed' }, 'TIME'),
+    default: '',
+    commands: ['backup'],
+    explain: "The time of day of a backup, in this host's time zone. At first it is 02:00.",
+  }),
+  'full-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two full backups. Those in between are differential. At first it is 7d.',
+  }),
+  'keep-backups': option({
+    kind: text({ empty: 'allowed' }, 'DAYS'),
+    default: '',
+    commands: ['backup'],
+    explain:
+      'How far back you can restore: days, such as 30d, or a number of full backups. At first it is 14d.',
+  }),
+  'verify-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two tests of a restore. 0 means never. At first it is 7d.',
+  }),
+  'verify-folder': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'Where a test of a restore puts the data. At first it is beside the data directory.',
+  }),
+  encrypt: option({
+    kind: boolean(),
+    default: false,
+    commands: ['backup'],
+    explain:
+      'Encrypts a new repository, with a passphrase that pgcm chooses. It is in the output of pgcm backup kit.',
+  }),
+  'passphrase-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'Encrypts the repository with the passphrase in this file.',
+  }),
+  's3-endpoint': option({
+    kind: text({ empty: 'allowed' }, 'HOST:PORT'),
+    default: '',
+    commands: ['backup'],
+    explain: "The address of S3-compatible storage. Without it, pgcm uses Amazon's.",
+  }),
+  's3-region': option({
+    kind: text({ empty: 'refused' }, 'REGION'),
+    default: 'us-east-1',
+    commands: ['backup'],
+    explain: 'The region of the bucket.',
+  }),
+  's3-credentials-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain:
+      'A file with aws_access_key_id and aws_secret_access_key. Without it, pgcm reads the variables with these names in upper case.',
+  }),
+  's3-ca-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The certificate of the CA, if the storage has a private one.',
+  }),
+  full: option({
+    kind: boolean(),
+    default: false,
+    commands: ['backup'],
+    explain: 'Lets pgcm backup now make a full backup.',
+  }),
+  into: option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['restore'],
+    explain: 'Starts a separate server in this new or empty folder, and leaves the cluster alone.',
+  }),
+  undo: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore'],
+    explain: 'Returns to the data that the cluster had before the last restore.',
+  }),
+  discard: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore'],
+    explain: 'Deletes the data that was kept at each restore.',
+  }),
+  yes: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore'],
+    explain: 'Does not ask for confirmation. It counts only as a flag.',
+  }),
+  'from-backup': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['init', 'create', 'restore'],
+    explain: 'A file with the output of pgcm backup kit. The data comes from the repository that it names.',
+  }),
+  'use-backup': option({
+    kind: boolean(),
+    default: false,
+    commands: ['rebuild'],
+    explain: 'Takes the data from the newest backup, so that the primary has no extra load.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),

@@ -1,3 +1,4 @@
+import type { Coordination } from './coordination.js';
 import type { Address } from './address.js';
 import type { EntitlementReading, SeenRecord } from './entitlement.js';
 import { PgcmError } from './errors.js';
@@ -150,6 +151,9 @@ export interface BuiltInManager {
   readonly observedRole?:
     | (() => { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined)
     | undefined;
+
+  /** What this member knows from its watch of etcd. */
+  readonly coordination?: () => Coordination | undefined;
 
   readonly syncPolicy?: () => SyncPolicy;
 

@@ -1,4 +1,5 @@
 import type { Address } from './address.js';
+import type { BackupNews, Job } from './backup.js';
 import type { Answer, Operation } from './operation.js';
 import type { Spec } from './spec.js';
 import type { ReaderState } from './readers.js';
@@ -74,6 +75,7 @@ export interface MemberReport {
   readonly obeys?: boolean | undefined;
   /** The answer to this member's current order, once it is carried out. */
   readonly answer?: Answer | undefined;
+  readonly job?: Job | undefined;
 }
 
 /** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */
@@ -102,6 +104,8 @@ export interface Coordination {
   readonly spec?: Spec;
   /** Absent if there is none. */
   readonly operations?: readonly Operation[];
+  /** Absent in a cluster that never had backups. */
+  readonly backups?: BackupNews;
   /** The member that runs the planner of the operations, if any does. */
   readonly runner?: string;
   /** One message for each key that has a newer format than this build knows. Absent if there is none. */

@@ -113,6 +113,9 @@ export const events = {
   operationEnd: 'operation.end',
   operationError: 'operation.error',
 
+  backupEnd: 'backup.end',
+  backupError: 'backup.error',
+
   nativeDrain: 'native.drain',
   nativeHandedOver: 'native.handed_over',
   nativeRepaired: 'native.repaired',

@@ -1,13 +1,28 @@
 import type { RestartFacts, Spec } from './spec.js';
 import type { Milliseconds } from './time.js';
 
+/** The orders of `pgcm backup setup` and `pgcm restore`. They run in the background. `swap` includes `halt`. */
+export const taskKinds = ['write-probe', 'read-probes', 'end-probe', 'prepare', 'swap', 'discard'] as const;
+
+export type TaskKind = (typeof taskKinds)[number];
+
 /**
  * - `look`: apply the spec, and report what a restart would change.
  * - `check`: validate the proposal of the operation.
  * - `reload`: reload the configuration, and then look.
  * - `restart`, `restart-primary`, `rebuild`: rows of the decision table carry these out.
+ * - `halt`: stop PostgreSQL, and leave it stopped while the order stands.
  */
-export const orderKinds = ['look', 'check', 'reload', 'restart', 'restart-primary', 'rebuild'] as const;
+export const orderKinds = [
+  'look',
+  'check',
+  'reload',
+  'restart',
+  'restart-primary',
+  'rebuild',
+  'halt',
+  ...taskKinds,
+] as const;
 
 export type OrderKind = (typeof orderKinds)[number];
 
@@ -61,6 +76,8 @@ export interface Request {
   readonly flags: readonly string[];
   /** The spec that the command wants. */
   readonly proposal: Spec | undefined;
+  /** Where a restore ends. */
+  readonly target?: string | undefined;
 }
 
 /** What the planner needs to continue, on any host. An empty name means no member. */

@@ -126,6 +126,9 @@ export interface Server {
    */
   copy(from: Upstream, onProgress: (progress: CopyProgress) => void, signal: AbortSignal): Promise<void>;
 
+  /** Lets `work` replace the data of this stopped member in another way. */
+  replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T>;
+
   /** Compares the data of this running standby with the data of a running primary. */
   compare(primary: Upstream, signal: AbortSignal): Promise<Comparison>;
 

@@ -1,3 +1,4 @@
+import { describePolicy } from './backup.js';
 import { memberIn, type Configuration, type Spec, type Values } from './spec.js';
 
 /** A spec as a flat list of names and values, without its rules. */
@@ -5,6 +6,9 @@ function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, s
   const values = new Map(Object.entries(spec.settings));
   if (spec.syncMode !== undefined) values.set('sync-mode', spec.syncMode);
   if (spec.syncStandbys !== undefined) values.set('sync-standbys', String(spec.syncStandbys));
+  if (spec.backup !== undefined) values.set('backups', describePolicy(spec.backup));
+  if (spec.restored !== undefined)
+    values.set('data kept from before a restore', `on ${spec.restored.keeper}, since ${spec.restored.at}`);
   for (const member of members) {
     const { settings, priority, zone, readers, maintenance } = memberIn(spec, member);
     const own = {

@@ -35,6 +35,11 @@ export function mistakesIn(spec: Spec, members: readonly string[]): readonly str
     ...limits.map(
       (name) => `${name} must be the same on all members, because a standby needs the primary's value`,
     ),
+    ...all.flatMap(([name]) =>
+      spec.backup?.isOn === true && /^archive_(mode|command|library)$/.test(name)
+        ? `${name} cannot be set while pgcm makes backups. To end them, run: pgcm backup off`
+        : [],
+    ),
     ...spec.hba.flatMap((rule) => mistakeInRule(rule) ?? []),
   ];
 }

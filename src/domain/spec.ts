@@ -1,3 +1,5 @@
+import { withArchiveSettings, type BackupPolicy, type Restored } from './backup.js';
+
 /** Settings of PostgreSQL, by their names in lower case. */
 export type Values = Readonly<Record<string, string>>;
 
@@ -31,6 +33,8 @@ export interface Spec extends SettingsPart {
   readonly members: readonly MemberSpec[];
   /** The last settings with which no member needed a restart. */
   readonly working: SettingsPart | undefined;
+  readonly backup?: BackupPolicy | undefined;
+  readonly restored?: Restored | undefined;
 }
 
 export const EMPTY_SPEC: Spec = {
@@ -117,7 +121,8 @@ export interface Configuration {
 }
 
 export function configurationOf(spec: Spec, member: string, revision = spec.revision): Configuration {
-  return { revision, settings: { ...spec.settings, ...memberIn(spec, member).settings }, hba: spec.hba };
+  const settings = withArchiveSettings({ ...spec.settings, ...memberIn(spec, member).settings }, spec.backup);
+  return { revision, settings, hba: spec.hba };
 }
 
 /** What a restart of a member would change. */

@@ -13,7 +13,7 @@ export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
 export const etcdRights = {
   supervise: {
     readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
-    read: ['lock', 'history'],
+    read: ['lock', 'history', 'repositories'],
   },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
   failover: {
@@ -25,6 +25,7 @@ export const etcdRights = {
   create: { readwrite: ['entitlement'], read: ['coordination'] },
   maintenance: { readwrite: ['coordination'] },
   config: { readwrite: ['coordination'], read: ['journal'] },
+  backup: { readwrite: ['coordination', 'repositories'], read: ['entitlement'] },
   adopt: { readwrite: ['entitlement', 'topology'], read: ['coordination'] },
   status: {
     read: [

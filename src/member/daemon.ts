@@ -1,7 +1,7 @@
 import type { Address } from '../domain/address.js';
 import type { Bouncer } from '../domain/bouncer.js';
 import type { Doctor } from '../domain/checkup.js';
-import type { ClusterManager } from '../domain/cluster.js';
+import type { BuiltInManager, ClusterManager } from '../domain/cluster.js';
 import type { Log } from '../domain/log.js';
 import type { MandateCheck } from '../domain/mandate.js';
 import type { NodeService } from '../domain/node-api.js';
@@ -62,6 +62,7 @@ export interface SuperviseDaemon extends Publishing {
   readonly keeper: PauseManager;
   readonly janitor: Janitor;
   readonly longestSilence?: (() => Milliseconds) | undefined;
+  readonly coordination?: BuiltInManager['coordination'] | undefined;
   readonly services: readonly Service[];
 }
 
@@ -112,7 +113,8 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   manager.builtIn?.onRecord((reading) => replication.see(reading));
   const builtIn = manager.builtIn === undefined ? [] : [manager.builtIn.service];
   const services = [...builtIn, publisher, topologies, monitor, keeper, janitor, orphanRejoin, replication];
-  return { ...publishing, node, keeper, janitor, services, longestSilence: manager.builtIn?.longestSilence };
+  const { longestSilence, coordination } = manager.builtIn ?? {};
+  return { ...publishing, node, keeper, janitor, services, longestSilence, coordination };
 }
 
 /** Creates the components that detect the primary and publish its address. */

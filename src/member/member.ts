@@ -1,3 +1,5 @@
+import { BackupKeeper, type KeeperOptions } from '../backup/keeper.js';
+import type { Job } from '../domain/backup.js';
 import type { ArchiveKeeping } from '../domain/archive.js';
 import type { BuiltInManager } from '../domain/cluster.js';
 import type { CoordinationStore, ListedMember, MemberReport } from '../domain/coordination.js';
@@ -11,10 +13,12 @@ import type { OldPrimary, Server } from '../domain/server.js';
 import type { Registration } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { LocalRoles, LoginProbes } from '../domain/local-role.js';
+import { BackgroundTask } from './control/background-task.js';
 import { Chronicle } from './control/chronicle.js';
 import { Orders, type OrdersOptions } from './control/orders.js';
 import { OperationRunner, type RunnerOptions } from '../operations/runner.js';
 import { formatDuration } from '../util/durations.js';
+import { untilAborted } from '../util/deadline.js';
 import { Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';
 import { probeHost } from '../util/probe-host.js';
@@ -72,6 +76,7 @@ export interface MemberOptions {
   readonly onTurn: () => void;
   readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
+  readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
@@ -111,6 +116,7 @@ export class Member {
       readers.wake();
       orders?.wake();
       runner?.wake();
+      keeper?.wake();
       this.#lastKnown.wake();
     };
     this.shared = new SharedState({
@@ -122,8 +128,22 @@ export class Member {
     this.#lastKnown = new LastKnownKeeper({ member, shared, store: options.lastKnown, log });
     const { operations, coordination, strict } = options;
     const isOwn = director === undefined;
+    const onJob = (job: Job | undefined): void => reporter.showJob(job);
+    const { local: backups, store: backupStore } = options.backups;
+    const task = new BackgroundTask({ backups, onJob });
+    const keeper = isOwn
+      ? new BackupKeeper({
+          member,
+          shared,
+          store: backupStore,
+          journal: operations.journal,
+          local: backups,
+          onJob,
+          log,
+        })
+      : undefined;
     const orders = isOwn
-      ? new Orders({ ...operations, member, shared, log, onAnswer: () => loop.wake() })
+      ? new Orders({ ...operations, task, member, shared, log, onAnswer: () => loop.wake() })
       : undefined;
     const runner = isOwn
       ? new OperationRunner({ ...operations, member, shared, coordination, strict, log })
@@ -165,6 +185,7 @@ export class Member {
       lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
       isHandingOver: () => handover.due !== undefined,
       order: () => orders?.open?.kind,
+      isHalted: () => orders?.isHalted === true,
       onCompared: onChange,
       fitness: () => settings.fitness,
     }));
@@ -196,7 +217,7 @@ export class Member {
     };
     const loop: ControlLoop = new ControlLoop({
       ...{ member, shared, observer, server, settings, store: record, promotion, handover, readers, log },
-      ...{ director, orders, chronicle },
+      ...{ director, orders, chronicle, backups },
       onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
     });
@@ -228,7 +249,11 @@ export class Member {
       logins,
       readers,
       this.#lastKnown,
-      ...[runner, chronicle].filter((service) => service !== undefined),
+      {
+        name: 'carrying out long orders',
+        run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
+      },
+      ...[runner, chronicle, keeper].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
@@ -251,6 +276,7 @@ export class Member {
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
       standbyHosts: director === undefined ? standbyHosts : undefined,
       observedRole: () => observer.role,
+      coordination: () => shared.coordination,
       syncPolicy: () => shared.syncPolicy,
       longestSilence: () => host.longestSilence,
       couldTakeOver: (name) =>

@@ -1,3 +1,6 @@
+import { newsOf } from '../domain/backup-schedule.js';
+import { agesOf, backupStanding, type BackupAges } from '../domain/backup-standing.js';
+import type { Coordination } from '../domain/coordination.js';
 import { counter, counterBy, gauge, gaugeBy, type Metric } from '../domain/metrics.js';
 import type { RouteReading } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -19,6 +22,7 @@ export interface SuperviseMetricsSources {
   readonly history: Pick<HistoryWatch, 'outcomes' | 'last'>;
   readonly replication: Pick<ReplicationManager, 'known' | 'manages' | 'held'>;
   readonly longestSilence?: (() => Milliseconds) | undefined;
+  readonly coordination?: (() => Coordination | undefined) | undefined;
   /** The option `max-replica-lag`. */
   readonly mostLag: number;
 }
@@ -27,7 +31,7 @@ export interface SuperviseMetricsSources {
 const MAX_VIEW_AGE: Milliseconds = 10_000;
 
 export function superviseMetrics(sources: SuperviseMetricsSources): readonly Metric[] {
-  return [...clusterMetrics(sources), ...ofNode(sources), ...ofEntitlement(sources)];
+  return [...clusterMetrics(sources), ...ofNode(sources), ...ofEntitlement(sources), ...ofBackups(sources)];
 }
 
 /** The metrics that do not need a PostgreSQL on this host. */
@@ -122,6 +126,47 @@ function ofEntitlement({ replication, longestSilence }: SuperviseMetricsSources)
       'pgcm_replication_barrier_seconds_total',
       'Total time for which pgcm has blocked commits on this node to add a standby to the members that may be promoted.',
       () => replication.held / 1_000,
+    ),
+  ];
+}
+
+function ofBackups({ coordination }: SuperviseMetricsSources): readonly Metric[] {
+  const known = (): Coordination | undefined => {
+    const found = coordination?.();
+    return found?.spec?.backup?.isOn === true ? found : undefined;
+  };
+  const age = (name: keyof BackupAges) => (): number | undefined => {
+    const ms = agesOf(newsOf(known() ?? {}), Date.now())[name];
+    return ms === undefined ? undefined : ms / 1_000;
+  };
+  return [
+    gauge(
+      'pgcm_backups_enabled',
+      'Whether pgcm makes backups. Missing unless pgcm runs PostgreSQL.',
+      () => coordination?.() && known() !== undefined,
+    ),
+    gauge(
+      'pgcm_backup_age_seconds',
+      'Time since the end of the last backup. Missing if there is none.',
+      age('backup'),
+    ),
+    gauge(
+      'pgcm_archive_age_seconds',
+      'Time since the primary last archived WAL. It is updated once a minute. Missing without backups.',
+      age('archived'),
+    ),
+    gauge(
+      'pgcm_verified_restore_age_seconds',
+      'Time since the last test of a restore has passed. Missing if none has.',
+      age('verified'),
+    ),
+    gauge(
+      'pgcm_backup_problems',
+      'Number of problems with the backups that pgcm status reports. Missing without backups.',
+      () => {
+        const found = known();
+        return found && backupStanding(found, Date.now()).wrong.length;
+      },
     ),
   ];
 }

@@ -1,20 +1,24 @@
 import type { Milliseconds } from '../domain/time.js';
+import { backupSetup } from './kinds/backup-setup.js';
 import { configure } from './kinds/configure.js';
 import { maintain } from './kinds/maintain.js';
 import { rebuild } from './kinds/rebuild.js';
 import { reload } from './kinds/reload.js';
 import { restart } from './kinds/restart.js';
+import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { answerOf, end, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
 import type { Next, Planner, World } from './planning.js';
 
 /** To add an operation, write one file in kinds/, and add it here. */
 const planners: Readonly<Record<string, Planner | undefined>> = {
+  'backup-setup': backupSetup,
   configure,
   maintain,
   rebuild,
   reload,
   restart,
+  restore,
   switchover,
 };
 
@@ -23,6 +27,8 @@ const LATEST_START: Milliseconds = 30 * 60_000;
 
 /** Long enough for a member to restart its pgcm, and to validate a configuration. */
 const ANSWER_LIMIT: Milliseconds = 60_000;
+
+const QUICK: readonly string[] = ['look', 'check', 'reload', 'write-probe', 'read-probes', 'end-probe'];
 
 const PRIMARY_LIMIT: Milliseconds = 120_000;
 
@@ -44,11 +50,12 @@ export function plan(world: World): Next {
   if (phase === undefined)
     return end('stopped', 'a newer pgcm has begun this operation. Upgrade all members');
   const silent = operation.orders
-    .filter(({ kind, member }) => ['look', 'check', 'reload'].includes(kind) && !answerOf(world, member))
+    .filter(({ kind, member }) => QUICK.includes(kind) && !answerOf(world, member))
     .map(({ member }) => member);
   if (silent.length > 0) return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`);
-  // A failover has priority. But new settings may be all that a primary needs to start.
-  if (primary === '' && operation.kind !== 'configure') return withoutPrimary(world, phase);
+  // A failover has priority. But new settings, or older data, may be all that a primary needs to start.
+  if (primary === '' && !['configure', 'restore'].includes(operation.kind))
+    return withoutPrimary(world, phase);
   return phase(world);
 }
 

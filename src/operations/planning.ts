@@ -11,6 +11,10 @@ export interface World {
   readonly reports: readonly MemberReport[];
   /** The primary, or '' unless it works. */
   readonly primary: string;
+  /** The primary in the record even if it is down, its timeline, and the highest timeline so far. */
+  readonly lastPrimary: string;
+  readonly timeline: number;
+  readonly highest: number;
   /** The standbys that may be promoted. */
   readonly entitled: readonly string[];
   readonly isStrict: boolean;
@@ -20,6 +24,7 @@ export interface World {
   readonly waited: Milliseconds;
   /** The time by which the operation is overdue. */
   readonly late: Milliseconds;
+  readonly now: string;
 }
 
 export type Next =

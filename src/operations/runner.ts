@@ -125,6 +125,10 @@ export class OperationRunner implements Service {
     return {
       ...{ operation, spec, reports, maintenance, members: members.map(({ name }) => name) },
       primary: works ? (record?.primary ?? '') : '',
+      lastPrimary: record?.primary ?? '',
+      timeline: record?.timeline ?? 0,
+      highest: record?.highest ?? 0,
+      now: new Date().toISOString(),
       entitled: record === undefined ? [] : standbysOf(record, record.primary),
       isStrict: spec.syncMode === undefined ? strict : spec.syncMode === 'strict',
       waited: monotonic() - this.#reached.since,

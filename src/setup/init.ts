@@ -69,12 +69,13 @@ export async function initSteps(
         }),
     },
     {
-      what: `${existing === undefined ? 'create a' : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
+      what: `${existing === undefined ? (given.backup ? 'restore the' : 'create a') : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
       run: () =>
         withEtcd(endpoints, given, async (etcd) => {
           if (existing !== undefined) await openExisting(system, existing, signal);
           const store = new EtcdEntitlementStore(etcd, reading, log);
-          if ((await store.read(signal)).kind === 'missing') await createDatabase(system, secrets);
+          if ((await store.read(signal)).kind === 'missing')
+            await createDatabase(system, secrets, given.backup);
         }),
     },
     {
@@ -98,15 +99,18 @@ export async function initSteps(
 
 /** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
 async function findSecrets(
-  { host, system, externalEtcd, signal }: InitOptions,
+  { host, system, externalEtcd, backup, signal }: InitOptions,
   existing: Existing | undefined,
 ): Promise<ClusterSecrets> {
   const known = await readSecrets(system);
   if (known !== undefined) return known;
-  const [newest] = await installedPostgres();
-  const postgres = existing?.postgres ?? newest;
+  const wanted = backup?.secrets?.postgres;
+  const postgres = existing?.postgres ?? (await installedPostgres()).find((one) => one === (wanted ?? one));
   const missing = [
-    ...(postgres === undefined ? ['postgresql'] : []),
+    ...(postgres === undefined ? [wanted === undefined ? 'postgresql' : `postgresql-${wanted}`] : []),
+    ...(backup === undefined || (await system.succeeds('sh', ['-c', 'command -v pgbackrest']))
+      ? []
+      : ['pgbackrest']),
     ...(externalEtcd === undefined && (await installedEtcd(system)) === undefined
       ? ['etcd-server', 'etcd-client']
       : []),
@@ -117,7 +121,8 @@ async function findSecrets(
     const dataDirectory = `/var/lib/postgresql/${postgres}/pgcm`;
     if ((await system.read(`${dataDirectory}/PG_VERSION`)) === undefined) {
       await requireFreePort(system, host, signal);
-      return newSecrets(postgres, { dataDirectory, configFile: '', port: PORT });
+      const place = { dataDirectory, configFile: '', port: PORT };
+      return { ...(backup?.secrets ?? newSecrets(postgres, place)), place };
     }
     throw new PgcmError(
       'refused',

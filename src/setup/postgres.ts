@@ -6,6 +6,7 @@ import { packageFile, programFile } from '../util/package-root.js';
 import { readSecrets, type ClusterSecrets, type Place } from './cluster-secrets.js';
 import { guardFromDebian } from './debian/guard.js';
 import { prepareFolders } from './debian/folders.js';
+import type { FromBackup } from './init-options.js';
 import { places } from './places.js';
 import { insist } from './steps.js';
 import { CREATE_RULES_FUNCTION } from './takeover/client-rules.js';
@@ -15,13 +16,26 @@ const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
 
 /** Runs `pgcm create`, which initializes the PostgreSQL data directory of a new cluster. */
-export async function createDatabase(system: System, { passwords }: ClusterSecrets): Promise<void> {
-  const password = '/etc/pgcm/standby-password';
+export async function createDatabase(
+  system: System,
+  { passwords }: ClusterSecrets,
+  backup?: FromBackup,
+): Promise<void> {
+  const [password, kit] = ['/etc/pgcm/standby-password', '/etc/pgcm/recovery-kit'];
   const files = ['--config-file', places.config, '--standby-password-file', password];
+  const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
   await system.write(password, `${passwords.standby}\n`, onlyPostgres);
-  const pgcm = programFile();
-  await system.run(execPath, [pgcm, 'create', ...files], { as: 'postgres', timeout: 300_000 });
-  await system.run('rm', [password]);
+  if (backup !== undefined) await system.write(kit, backup.kit, onlyPostgres);
+  const timeout = backup === undefined ? 300_000 : Infinity;
+  try {
+    await system.run(execPath, [programFile(), 'create', ...files, ...restore], {
+      as: 'postgres',
+      timeout,
+      what: 'pgcm create',
+    });
+  } finally {
+    await system.run('rm', ['-f', password, kit]);
+  }
 }
 
 /** Starts the service that runs PostgreSQL. If this host has no data, the service copies the data of the primary. */

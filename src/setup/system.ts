@@ -125,10 +125,7 @@ export class System {
   }
 }
 
-/** Quotes a word of a command that a message tells the administrator to run. */
-export function shellWord(word: string): string {
-  return /^[\w./@:=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
-}
+export { shellWord } from '../util/shell-word.js';
 
 async function isLink(path: string): Promise<boolean> {
   return (await ifExists(lstat(path)))?.isSymbolicLink() === true;

@@ -15,6 +15,8 @@ export interface ExecOptions {
   readonly timeout: Milliseconds;
   /** The program is killed if its stdout or its stderr exceeds this many characters. */
   readonly maxOutput?: number;
+  /** Instead of killing the program, keeps only the last `maxOutput` characters. */
+  readonly keepsEnd?: boolean;
   /** Text to send to the program's standard input. */
   readonly input?: string | Buffer;
   /** The encoding of stdout. With `latin1`, Buffer.from(stdout, 'latin1') gives the exact bytes. Default: `utf8`. */
@@ -98,6 +100,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       pipes[name]?.setEncoding(encoding ?? 'utf8').on('data', (chunk: string) => {
         output[name] += chunk;
         if (name === 'stderr') options.onError?.(chunk);
+        if (options.keepsEnd === true) output[name] = output[name].slice(-maxOutput);
         if (output[name].length > maxOutput) {
           pipes[name]?.destroy();
           end(

@@ -174,6 +174,7 @@ export class SimulatedCluster {
       },
       members: this.#members.map(({ name }) => name),
       primary: this.#isUp(this.#primary) ? this.#primary : '',
+      ...{ lastPrimary: this.#primary, timeline: 1, highest: 1, now: new Date(0).toISOString() },
       entitled: this.#sync === '' ? [] : [this.#sync],
       isStrict: this.spec.syncMode === 'strict',
     };

@@ -30,6 +30,8 @@ const absences: Record<DecisionName, Absence> = {
   'ordered-rebuild': ordered,
   'ordered-restart': ordered,
   'ordered-restart-alone': ordered,
+  halting: ordered,
+  halted: ordered,
   vanished: outside,
   foreign: outside,
   remains: 'in the model, the leftover processes of a killed PostgreSQL exit on their own',

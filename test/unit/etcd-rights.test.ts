@@ -31,7 +31,7 @@ describe('the roles in etcd', () => {
       'stop-postgres',
       'vip',
     ];
-    const likeConfig = ['member', 'restart', 'reload', 'rebuild', 'operations', 'cancel'];
+    const likeConfig = ['member', 'restart', 'reload', 'rebuild', 'operations', 'cancel', 'restore'];
     const users = commandNames.filter((name) => ![...others, ...likeConfig].includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());
   });

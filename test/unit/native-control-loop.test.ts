@@ -114,6 +114,7 @@ describe('the loop that runs PostgreSQL', () => {
     return {
       look: () => Promise.reject(new Error('not used')),
       create: () => Promise.reject(new Error('not used')),
+      replacing: (work) => work(),
       prepare: () => Promise.reject(new Error('not used')),
       compare: () => Promise.reject(new Error('not used')),
       recovery: () => Promise.reject(new Error('not used')),

@@ -59,6 +59,25 @@ export const operationTexts = {
     ],
     statuses: operationStatuses,
   },
+  backup: {
+    summary: 'set up, make, list and verify backups',
+    about: [
+      'ACTION is one of: setup [FOLDER | s3://BUCKET/PATH]; now; list; verify; kit; off. pgBackRest makes the backups.',
+      '`setup` tests the repository from every member, and then starts the schedule. `verify` restores into a scratch ' +
+        'folder, and checks the data. `kit` prints all that you need if every host is lost, including secrets.',
+      NATIVE,
+    ],
+    statuses: operationStatuses,
+  },
+  restore: {
+    summary: 'get old data back, in a separate server or in the cluster',
+    about: [
+      'With --into, pgcm starts a separate server with the old data, and leaves the cluster alone. Without it, the whole ' +
+        'cluster goes back, and later commits are lost. The present data is kept until --discard, and --undo returns to it.',
+      'Requires cluster-manager = "native".',
+    ],
+    statuses: operationStatuses,
+  },
   operations: {
     summary: 'list the running and scheduled operations, or watch one',
     about: ['With an ID, the command shows the progress of this operation, and exits with its status.'],

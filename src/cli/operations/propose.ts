@@ -21,7 +21,9 @@ export async function propose(
   const members = spec.members.filter(
     ({ name, ...own }) => !isDeepStrictEqual(own, MEMBER_DEFAULTS) && name !== '',
   );
-  const proposal = { ...spec, members, revision: before.revision };
+  // Only their own commands change the backups and the kept data.
+  const { backup, restored, revision } = before;
+  const proposal = { ...spec, members, revision, backup, restored };
   // A member that was removed may stay in the spec.
   const isNew = (name: string): boolean => !before.members.some((one) => one.name === name);
   requireMembers(known, members.map(({ name }) => name).filter(isNew));

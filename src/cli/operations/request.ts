@@ -4,7 +4,8 @@ import { env } from 'node:process';
 import { toolInstead } from '../../cluster/registry.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Coordination } from '../../domain/coordination.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
 import { newOperation, running, type Operation, type Request } from '../../domain/operation.js';
 import type { Etcd } from '../../etcd/client/client.js';
 import { EtcdOperationStore } from '../../etcd/stores/operation-store.js';
@@ -41,7 +42,7 @@ export async function withCluster(
 }
 
 export type Wish = Pick<Request, 'kind' | 'summary'> &
-  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at'>>;
+  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at' | 'target'>>;
 
 /** Stores a request, and shows its progress until it ends. @returns the exit status */
 export async function request(context: Context, { etcd, known }: Opened, wish: Wish): Promise<number> {
@@ -54,10 +55,8 @@ export async function request(context: Context, { etcd, known }: Opened, wish: W
   const operation = newOperation({
     ...{ ...wish, members, proposal, id: randomBytes(4).toString('hex') },
     ...{ flags: isDryRun ? [...flags, 'dry-run'] : flags, at: isDryRun ? undefined : at },
-    ...{
-      by: `${env['SUDO_USER'] ?? userInfo().username}@${hostname()}`,
-      requestedAt: new Date().toISOString(),
-    },
+    by: requester(),
+    requestedAt: new Date().toISOString(),
   });
   const why = (await isAppEtcdUser(config)) ? APP_HOST : whyNot(known, operation);
   if (why !== undefined) {
@@ -72,6 +71,27 @@ export async function request(context: Context, { etcd, known }: Opened, wish: W
 
 const APP_HOST =
   'this is an application host, which may not change the cluster. Run the command on a database host';
+
+/** Gives a refusal the same exit status, whether it comes from the command or from the cluster. */
+export async function unlessRefused(
+  { stderr }: Pick<Context, 'stderr'>,
+  work: Promise<number>,
+): Promise<number> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!hasCode(error, 'refused')) throw error;
+    stderr.write(`pgcm: refused: ${oneLine(error.message)}\n`);
+    return 3;
+  }
+}
+
+export const requester = (): string => `${env['SUDO_USER'] ?? userInfo().username}@${hostname()}`;
+
+/** @throws PgcmError `refused` on an application host */
+export async function requireOperator(config: Context['config']): Promise<void> {
+  if (await isAppEtcdUser(config)) throw new PgcmError('refused', APP_HOST);
+}
 
 /** @throws PgcmError `usage` */
 export function requireMembers({ members }: Coordination, names: readonly string[]): void {

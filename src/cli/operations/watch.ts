@@ -78,15 +78,19 @@ class ProgressLines {
 
 const BAR_WIDTH = 20;
 
+export function progressBar(percent: number): string {
+  const filled = Math.floor((Math.min(100, percent) * BAR_WIDTH) / 100);
+  return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} %`;
+}
+
 function waitLine({ phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return 'waiting until another operation has ended';
   const doing = reports.find(({ name }) => name === spared)?.doing;
   const [, percent, size] = /^copying .*: (\d+) % of (.*)$/.exec(doing ?? '') ?? [];
-  if (percent !== undefined) {
-    const filled = Math.floor((Number(percent) * BAR_WIDTH) / 100);
-    return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} % of ${size ?? ''}`;
-  }
+  if (percent !== undefined) return `${progressBar(Number(percent))} of ${size ?? ''}`;
+  const job = reports.find((one) => one.job?.kind === 'restore')?.job;
+  if (job !== undefined) return `${progressBar(job.percent)} ${job.step}`;
   return waitsFor && `waiting until ${waitsFor}${doing === undefined ? '' : ` (${doing})`}`;
 }
 

@@ -5,6 +5,8 @@ export const toolsInstead = {
   restart:
     'With Patroni, restart a standby with `patronictl restart CLUSTER MEMBER`, and move the primary with `pgcm failover`',
   rebuild: 'With Patroni, use: patronictl reinit CLUSTER MEMBER',
+  backup:
+    'With Patroni, set up pgBackRest yourself, and set its archive_command with: patronictl edit-config',
   members: 'With Patroni, set the tags failover_priority, nofailover and noloadbalance',
   maintenance: 'With Patroni, use: patronictl pause',
   schedule: 'With Patroni, schedule a switchover with: systemd-run --on-calendar TIME pgcm failover',

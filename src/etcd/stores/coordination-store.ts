@@ -6,6 +6,7 @@ import type {
   MoveRequest,
 } from '../../domain/coordination.js';
 import { quote } from '../../domain/address.js';
+import type { BackupNews } from '../../domain/backup.js';
 import { slotOf } from '../../domain/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -18,9 +19,10 @@ import { isFull } from '../client/failure.js';
 import type { Compare, KeyValue, Operation } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
 import { follow, type ReadOptions } from '../client/watch.js';
+import { backupRequest, backupState, verifyState } from './backup-records.js';
 import { readMarker } from './change-marker.js';
 import { RecordReader } from './json-record.js';
-import { keys, movesPrefix, operationKeys } from './keys.js';
+import { backupKeys, keys, movesPrefix, operationKeys } from './keys.js';
 import { lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from './operation-records.js';
@@ -245,6 +247,9 @@ class Reader {
   readonly #moves = new RecordReader(moveRequest, folder.moves, (move) => move.id);
   readonly #spec = new RecordReader(clusterSpec, operationKeys.spec);
   readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
+  readonly #backups = new RecordReader(backupState, backupKeys.state);
+  readonly #verified = new RecordReader(verifyState, backupKeys.verified);
+  readonly #requests = new RecordReader(backupRequest, backupKeys.requests, ({ kind }) => kind);
   readonly #logged = new LogOnce();
 
   constructor(log: Log) {
@@ -257,6 +262,7 @@ class Reader {
     const runner = kvs.find(({ key }) => key === operationKeys.runner)?.value.toString('utf8');
     const found = {
       ...(spec && { spec }),
+      ...(spec?.backup && { backups: this.#news(kvs) }),
       ...(operations.length > 0 && { operations }),
       ...(runner !== undefined && { runner }),
       members: this.#values(this.#members, folder.members, kvs),
@@ -266,6 +272,14 @@ class Reader {
     };
     const newer = kvs.flatMap((kv) => whyNewer(kv)?.message ?? []);
     return newer.length === 0 ? found : { ...found, newer };
+  }
+
+  #news(kvs: readonly KeyValue[]): BackupNews {
+    return {
+      state: this.#values(this.#backups, backupKeys.state, kvs)[0],
+      verified: this.#values(this.#verified, backupKeys.verified, kvs)[0],
+      requests: this.#values(this.#requests, backupKeys.requests, kvs),
+    };
   }
 
   #values<T>(reader: RecordReader<T>, prefix: string, kvs: readonly KeyValue[]): readonly T[] {

@@ -14,6 +14,8 @@ export const keys = {
   coordination: '/pgcm/cluster/',
   /** The history of failovers, repairs, operations and specs. Used only in a native cluster. */
   journal: '/pgcm/journal/',
+  /** How to reach the backups. These keys have secrets, so application hosts must not read them. */
+  repositories: '/pgcm/repositories/',
 } as const;
 
 /** These keys lie among those of the members, so that the etcd roles of existing clusters cover them. */
@@ -21,6 +23,12 @@ export const operationKeys = {
   spec: `${keys.coordination}spec`,
   operations: `${keys.coordination}operations/`,
   runner: `${keys.coordination}runner`,
+} as const;
+
+export const backupKeys = {
+  state: `${keys.coordination}backups/state`,
+  verified: `${keys.coordination}backups/verified`,
+  requests: `${keys.coordination}backups/requests/`,
 } as const;
 
 /** The requests to move the primary. Used only if pgcm itself runs PostgreSQL. */

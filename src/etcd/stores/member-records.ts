@@ -4,6 +4,7 @@ import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coord
 import { MEMBER_NAME } from '../../domain/entitlement.js';
 import { readerStates } from '../../domain/readers.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
+import { job } from './backup-records.js';
 import { count, flag, id, list, object, openChoice, shorten, sparse, text } from './json-record.js';
 import { settingNames } from './operation-records.js';
 import { StoredRecord } from './stored-record.js';
@@ -101,7 +102,11 @@ export const memberReport = new StoredRecord<MemberReport>(
       )
         .optional()
         .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
+      job: job.optional().meta({
+        description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
+      }),
     }),
+    'job',
     'isOldProgram',
     'overridden',
     'obeys',

@@ -4,7 +4,20 @@ import { orderKinds, results } from '../../domain/operation.js';
 import type { JournalEntry, Operation, SpecVersion } from '../../domain/operation.js';
 import { SETTING_NAME } from '../../domain/spec-rules.js';
 import { MAX_PRIORITY, type Spec } from '../../domain/spec.js';
-import { choice, count, date, duration, flag, id, list, object, openChoice, text } from './json-record.js';
+import { backupPolicy, restored } from './backup-records.js';
+import {
+  choice,
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  list,
+  object,
+  openChoice,
+  sparse,
+  text,
+} from './json-record.js';
 import { StoredRecord } from './stored-record.js';
 
 /** Every member reads the spec at each change in etcd, so it must stay small. */
@@ -27,38 +40,49 @@ const memberName = name.meta({ description: 'The name of the member.' });
 export const clusterSpec = new StoredRecord<Spec>(
   'spec',
   MAX_SPEC_BYTES,
-  object({
-    revision: count('Rises by one with each change.'),
-    settings: settings("PostgreSQL's settings for all members."),
-    hba: z
-      .array(line)
-      .readonly()
-      .meta({ description: "The rules that come first in each member's pg_hba.conf." }),
-    sync_mode: choice(['async', 'strict'], 'Overrides the option sync-mode. Omitted if not set.').optional(),
-    sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
-    members: list(
-      object({
-        name: memberName,
-        settings: settings('The settings for this member only.'),
-        priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
-        zone: text(64, 'Empty if not set.'),
-        readers: flag('Whether read-only clients may use this member.'),
-        maintenance: flag('Whether pgcm leaves this member alone.'),
-      }),
-      100,
-      'The members that differ from the defaults.',
-    ),
-    working: object({
-      settings: settings('The settings for all members.'),
+  sparse(
+    object({
+      revision: count('Rises by one with each change.'),
+      settings: settings("PostgreSQL's settings for all members."),
+      hba: z
+        .array(line)
+        .readonly()
+        .meta({ description: "The rules that come first in each member's pg_hba.conf." }),
+      sync_mode: choice(
+        ['async', 'strict'],
+        'Overrides the option sync-mode. Omitted if not set.',
+      ).optional(),
+      sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
       members: list(
-        object({ name: memberName, settings: settings('Its own settings.') }),
+        object({
+          name: memberName,
+          settings: settings('The settings for this member only.'),
+          priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
+          zone: text(64, 'Empty if not set.'),
+          readers: flag('Whether read-only clients may use this member.'),
+          maintenance: flag('Whether pgcm leaves this member alone.'),
+        }),
         100,
-        'The members.',
+        'The members that differ from the defaults.',
       ),
-    })
-      .optional()
-      .meta({ description: 'The last settings with which no member needed a restart. Omitted at first.' }),
-  }),
+      working: object({
+        settings: settings('The settings for all members.'),
+        members: list(
+          object({ name: memberName, settings: settings('Its own settings.') }),
+          100,
+          'The members.',
+        ),
+      })
+        .optional()
+        .meta({ description: 'The last settings with which no member needed a restart. Omitted at first.' }),
+      backup: backupPolicy.optional().meta({ description: 'Omitted until `pgcm backup setup`.' }),
+      restored: restored
+        .optional()
+        .meta({ description: 'The last restore of the cluster. Omitted once its old data is discarded.' }),
+    }),
+    'backup',
+    'restored',
+  ),
 );
 
 const outcome = object({
@@ -69,42 +93,46 @@ const outcome = object({
 export const operationRecord = new StoredRecord<Operation>(
   'operation',
   2 * MAX_SPEC_BYTES,
-  object({
-    id: id('The id of the operation.'),
-    kind: id('The kind of the operation, such as restart.'),
-    summary: text(500, 'The request in words.'),
-    by: text(200, 'Who asked for it, as USER@HOST.'),
-    requested_at: date('When it was requested.'),
-    at: date('When it should begin. Omitted for "at once".').optional(),
-    members: names('The members that the command has named.'),
-    flags: list(id(''), 20, 'The options of the command, such as dry-run.'),
-    proposal: clusterSpec.schema.optional().meta({
-      description:
-        'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
-    }),
-    phase: text(64, 'Empty until the operation begins.'),
-    orders: list(
-      object({
-        id: id('The id of the order.'),
-        member: memberName,
-        kind: openChoice(orderKinds, 'What the member must do.'),
+  sparse(
+    object({
+      id: id('The id of the operation.'),
+      kind: id('The kind of the operation, such as restart.'),
+      summary: text(500, 'The request in words.'),
+      by: text(200, 'Who asked for it, as USER@HOST.'),
+      requested_at: date('When it was requested.'),
+      at: date('When it should begin. Omitted for "at once".').optional(),
+      members: names('The members that the command has named.'),
+      flags: list(id(''), 20, 'The options of the command, such as dry-run.'),
+      proposal: clusterSpec.schema.optional().meta({
+        description:
+          'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
       }),
-      100,
-      'The current orders.',
-    ),
-    todo: names('The members that the operation has yet to deal with.'),
-    trying: names('The members that use the proposal instead of the spec.'),
-    spared: nameOrNone('The standby that is about to be stopped.'),
-    from: nameOrNone('The primary that the operation moves away.'),
-    to: nameOrNone('Its successor.'),
-    lowers: flag('Whether the promotion lowers limits such as max_connections.'),
-    settings: settingNames('The settings that wait for a restart.'),
-    failure: text(4_000, 'Why the last switchover has failed.'),
-    steps: list(text(500, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
-    waits_for: text(500, 'What the operation waits for.'),
-    is_cancelled: flag('Set by `pgcm cancel`.'),
-    outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
-  }),
+      target: text(200, 'Where a restore ends. Otherwise omitted.').optional(),
+      phase: text(64, 'Empty until the operation begins.'),
+      orders: list(
+        object({
+          id: id('The id of the order.'),
+          member: memberName,
+          kind: openChoice(orderKinds, 'What the member must do.'),
+        }),
+        100,
+        'The current orders.',
+      ),
+      todo: names('The members that the operation has yet to deal with.'),
+      trying: names('The members that use the proposal instead of the spec.'),
+      spared: nameOrNone('The standby that is about to be stopped.'),
+      from: nameOrNone('The primary that the operation moves away.'),
+      to: nameOrNone('Its successor.'),
+      lowers: flag('Whether the promotion lowers limits such as max_connections.'),
+      settings: settingNames('The settings that wait for a restart.'),
+      failure: text(4_000, 'Why the last switchover has failed.'),
+      steps: list(text(500, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
+      waits_for: text(500, 'What the operation waits for.'),
+      is_cancelled: flag('Set by `pgcm cancel`.'),
+      outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
+    }),
+    'target',
+  ),
 );
 
 export const journalEntry = new StoredRecord<JournalEntry>(

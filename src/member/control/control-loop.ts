@@ -173,7 +173,9 @@ export class ControlLoop implements Service {
       settings.keep(view);
       this.#options.orders?.keep(view);
     }
-    const hasReaders = readers?.delaysStop(PLANNED_STOPS.includes(action) && local.state === 'standby');
+    const hasReaders = readers?.delaysStop(
+      PLANNED_STOPS.includes(action) && local.state === 'standby' && view.isHalted !== true,
+    );
     if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
     if (hasReaders === true && view.primary === 'works') return 'wait';
     await shared.remembered;

@@ -1,7 +1,7 @@
 import type { Coordination } from '../../domain/coordination.js';
 import type { Entitlement, EntitlementStore } from '../../domain/entitlement.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Server } from '../../domain/server.js';
+import type { Server, ServerState } from '../../domain/server.js';
 import type { LocalRole } from '../../domain/local-role.js';
 
 export interface CreateOptions {
@@ -11,6 +11,8 @@ export interface CreateOptions {
   readonly coordination: Coordination;
   readonly server: Pick<Server, 'look' | 'create' | 'prepare'>;
   readonly local: (signal: AbortSignal) => Promise<LocalRole>;
+  /** Takes the data from a backup. */
+  readonly restore?: ((state: ServerState, signal: AbortSignal) => Promise<Data>) | undefined;
   /** Prints one line. */
   readonly say: (text: string) => void;
 }
@@ -72,10 +74,11 @@ function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
 }
 
 async function ownData(
-  { server, local, dataDirectory, say }: CreateOptions,
+  { server, local, dataDirectory, restore, say }: CreateOptions,
   signal: AbortSignal,
 ): Promise<Data> {
   const state = await server.look(signal);
+  if (restore !== undefined) return restore(state, signal);
   // An interrupted `pgcm create` may have left a complete but unused database behind. Reuse that database.
   if (state.kind === 'stopped' && state.isNew === true) {
     return { system: state.systemIdentifier, timeline: 1, position: 0n };

@@ -1,3 +1,5 @@
+import type { LocalBackups } from '../../backup/local.js';
+import { newsOf } from '../../domain/backup-schedule.js';
 import type { EntitlementReading, EntitlementStore } from '../../domain/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -21,6 +23,7 @@ export interface DataRepairOptions {
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly director?: Director | undefined;
   readonly orders?: Orders | undefined;
+  readonly backups?: (() => Promise<Pick<LocalBackups, 'data' | 'configure'>>) | undefined;
   readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
@@ -42,7 +45,55 @@ export class DataRepair {
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     await this.#leaveRecord(signal);
+    // If the primary has lost the WAL that follows the backup, a later repair copies from the primary.
+    if (local.state === 'empty' && (await this.#fromBackup(primary, local, signal))) return;
     await this.#copy(primary, local, signal);
+  }
+
+  /** @returns false if there is no backup, or its restore has failed */
+  async #fromBackup(primary: string, local: LocalView, signal: AbortSignal): Promise<boolean> {
+    const { member, shared, backups, server, orders, chronicle, onReport, onTurn, log } = this.#options;
+    const known = shared.coordination;
+    const policy = known?.spec?.backup;
+    if (backups === undefined || policy?.isOn !== true || !newsOf(known ?? {}).state?.backups.length)
+      return false;
+    const began = monotonic();
+    const onProgress = (step: string, percent: number): void => {
+      orders?.answerWithoutData();
+      onReport(local, `${step}: ${percent} % of the newest backup`);
+    };
+    try {
+      const tool = await backups();
+      await tool.configure(policy, signal);
+      await withHeartbeat(
+        onTurn,
+        server.replacing(() => tool.data.fill(upstreamOf(shared, primary), onProgress, signal), signal),
+      );
+    } catch (error) {
+      signal.throwIfAborted();
+      log.warn(
+        events.nativeCopy,
+        { primary, error: describeError(error) },
+        `the backup could not be restored. So pgcm copies the data of ${primary}`,
+      );
+      return false;
+    }
+    chronicle?.note('repair', `${member} has got its data from the newest backup`, monotonic() - began);
+    return true;
+  }
+
+  /** The primary from before a restore keeps its data, whenever it returns. */
+  async #keepsOldData(signal: AbortSignal): Promise<boolean> {
+    const { member, shared, backups, server } = this.#options;
+    const restored = shared.coordination?.spec?.restored;
+    if (
+      restored?.keeper !== member ||
+      backups === undefined ||
+      (shared.trusted?.timeline ?? 0) <= restored.before
+    )
+      return false;
+    const { data } = await backups();
+    return server.replacing(() => data.keepIfOlder(restored, signal), signal);
   }
 
   async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
@@ -50,7 +101,10 @@ export class DataRepair {
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
       await server.stop('fast', signal);
-      await this.#copy(primary, { ...local, state: 'stopped', streams: false }, on);
+      await this.#keepsOldData(signal);
+      const stopped = { ...local, state: 'stopped', streams: false } as const;
+      if (orders?.wantsBackup !== true || !(await this.#fromBackup(primary, stopped, on)))
+        await this.#copy(primary, stopped, on);
     };
     // After any other error, such as the loss of the primary, the copy begins again.
     await orders?.obey(work, signal).catch((error: unknown) => {
@@ -70,7 +124,8 @@ export class DataRepair {
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
-    if (needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
+    if ((await this.#keepsOldData(signal)) || needsCopy || !allowed.rewind)
+      return this.#copy(primary, local, signal);
     try {
       await withHeartbeat(this.#options.onTurn, server.rewind(upstreamOf(shared, primary), signal));
       log.info(

@@ -73,6 +73,8 @@ export interface View {
   readonly isReserved?: boolean;
   /** An administrator has run `pgcm maintenance on MEMBER` for this member. */
   readonly isLeftAlone?: boolean;
+  /** An operation wants PostgreSQL to be stopped, and to stay so. */
+  readonly isHalted?: boolean;
   /** What an operation wants from this member. */
   readonly order?: Order['kind'] | undefined;
 }
@@ -124,6 +126,18 @@ export const decisions = [
     when: { maintenance: true },
     action: 'wait',
     why: 'an administrator has stopped all automatic actions. To end this, run: pgcm maintenance off',
+  },
+  {
+    name: 'halting',
+    when: { isHalted: true, local: ['remains', 'starting', 'standby', 'primary'] },
+    action: 'restart',
+    why: 'an administrator has ordered a restore of the cluster',
+  },
+  {
+    name: 'halted',
+    when: { isHalted: true },
+    action: 'wait',
+    why: 'PostgreSQL stays stopped for a restore of the cluster',
   },
   {
     name: 'vanished',

@@ -1,12 +1,13 @@
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import { running, type Answer, type Order } from '../../domain/operation.js';
+import { running, taskKinds, type Answer, type Order } from '../../domain/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { withEither } from '../../util/deadline.js';
 import { LogOnce } from '../../util/log-once.js';
+import type { BackgroundTask } from './background-task.js';
 import type { View } from './decide.js';
 import type { SharedState } from './shared.js';
 
@@ -16,6 +17,7 @@ export interface OrdersOptions {
   readonly configurator: Configurator;
   /** The id of the last restart or rebuild, on the local disk. Without it, a restart of pgcm would repeat the order. */
   readonly memory: { read(): Promise<string | undefined>; write(id: string): Promise<void> };
+  readonly task: BackgroundTask;
   readonly onAnswer: () => void;
   readonly log: Log;
 }
@@ -42,6 +44,7 @@ export class Orders {
   readonly #problems = new LogOnce();
   #answer: Answer | undefined;
   #work: { readonly done: Promise<void>; readonly abort: AbortController } | undefined;
+  #lastTask = '';
   #applied = { text: '', at: 0 };
   #obeying: { readonly id: string; readonly withdrawn: AbortController } | undefined;
 
@@ -71,6 +74,20 @@ export class Orders {
     return operation?.lowers === true && operation.to === member;
   }
 
+  get isHalted(): boolean {
+    // A swap that was cancelled still has to end before PostgreSQL starts.
+    return ['halt', 'swap'].includes(this.#given?.kind ?? '') || this.#isSwapping;
+  }
+
+  /** Whether the current operation wants this member's data from a backup. */
+  get wantsBackup(): boolean {
+    return running(this.#options.shared.coordination?.operations)?.flags.includes('use-backup') === true;
+  }
+
+  get #isSwapping(): boolean {
+    return this.#lastTask === 'swap' && this.#options.task.isRunning;
+  }
+
   get #given(): Order | undefined {
     const { shared, member } = this.#options;
     return running(shared.coordination?.operations)?.orders.find((order) => order.member === member);
@@ -79,6 +96,7 @@ export class Orders {
   /** Call this when something has changed in etcd. */
   wake(): void {
     if (this.#obeying !== undefined && this.#obeying.id !== this.#given?.id) this.#obeying.withdrawn.abort();
+    void this.#options.task.keepOnly(this.#given?.id);
   }
 
   /** Carries out the open order with `work`, which is aborted if the order is withdrawn. */
@@ -107,7 +125,8 @@ export class Orders {
   /** Starts any work that is due. It runs in the background, so that it does not delay a failover. */
   keep(view: View): void {
     if (this.#work !== undefined || view.maintenance || view.record !== 'good') return;
-    const hasData = WITH_DATA.includes(view.local);
+    this.#startTask(view);
+    const hasData = WITH_DATA.includes(view.local) && !this.isHalted;
     const isDue = hasData && this.#isDue();
     if (!isDue && !this.#isAsked()) return;
     const abort = new AbortController();
@@ -132,6 +151,22 @@ export class Orders {
     const order = this.open;
     if (order === undefined || !this.#isAsked()) return;
     this.#answer = { ...PLAIN, order: order.id };
+  }
+
+  /** The loop calls `keep` on a halted member only once PostgreSQL has stopped. */
+  #startTask({ isHalted }: View): void {
+    const { shared, task, onAnswer } = this.#options;
+    const [order, operation] = [this.open, running(shared.coordination?.operations)];
+    if (order === undefined || operation === undefined || (this.isHalted && isHalted !== true)) return;
+    const answer = (problem: string): void => {
+      this.#answer = { ...PLAIN, order: order.id, problem };
+      onAnswer();
+    };
+    const kind = taskKinds.find((one) => one === order.kind);
+    if (order.kind === 'halt') answer('');
+    if (kind === undefined || task.isRunning) return;
+    this.#lastTask = kind;
+    task.start(order.id, kind, operation, answer);
   }
 
   #isAsked(): boolean {

@@ -1,3 +1,4 @@
+import type { Job } from '../../domain/backup.js';
 import type { MemberReport } from '../../domain/coordination.js';
 import type { Registration } from '../../domain/stores.js';
 import { UNKNOWN, type LocalView } from '../observing/local-view.js';
@@ -30,6 +31,7 @@ export class Reporter {
   /** How much WAL this member had when it last lost contact with the primary. */
   #position = 0n;
   #missesPrimary = false;
+  #job: Job | undefined;
 
   constructor(options: ReporterOptions) {
     this.#options = options;
@@ -59,6 +61,12 @@ export class Reporter {
     this.publish();
   }
 
+  /** Each new report wakes all members, so the progress is rounded. */
+  showJob(job: Job | undefined): void {
+    this.#job = job && { ...job, percent: job.percent - (job.percent % 5) };
+    this.publish();
+  }
+
   /**
    * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
    * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
@@ -73,6 +81,7 @@ export class Reporter {
       ...this.#lastReport,
       ...{ asks: question, answers: isPrimary ? answer : 0 },
       ...{ readers: readers.state, drain: readers.request },
+      ...(this.#job && { job: this.#job }),
     });
   }
 

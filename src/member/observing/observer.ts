@@ -31,6 +31,7 @@ export interface ObserverOptions {
   readonly isHandingOver?: () => boolean;
   /** The order that this member has yet to carry out. */
   readonly order?: () => View['order'];
+  readonly isHalted?: () => boolean;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
   /** The option isolation-timeout. */
@@ -136,6 +137,7 @@ export class Observer {
       isHandingOver: this.#options.isHandingOver?.() === true,
       isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
       order: this.#options.order?.(),
+      isHalted: this.#options.isHalted?.() === true,
     };
     const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
     const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;

@@ -14,13 +14,13 @@ export const rebuild: Planner = {
     const refusal = whyNot(world, member) ?? refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
     if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
-    const copy = `stop ${member}, and copy the data of ${world.primary} to it`;
+    const copy = `stop ${member}, and copy ${source(world)} to it`;
     return end('done', `pgcm would ${copy}. ${stopEffect(world, member)}`);
   },
 
   spare(world) {
     const { spared } = world.operation;
-    const text = `stopping ${spared}, and copying the data of ${world.primary}. ${stopEffect(world, spared)}`;
+    const text = `stopping ${spared}, and copying ${source(world)}. ${stopEffect(world, spared)}`;
     return (
       whyNot(world, spared) ??
       untilSpared(world) ??
@@ -50,10 +50,15 @@ export const rebuild: Planner = {
   },
 };
 
+const source = (world: World): string =>
+  has(world, 'use-backup') ? 'the newest backup' : `the data of ${world.primary}`;
+
 function whyNot(world: World, member: string): Next | undefined {
   const report = reportOf(world, member);
   if (member === world.primary)
     return end('refused', `${member} is the primary. Move it first: pgcm failover`);
+  if (has(world, 'use-backup') && world.spec.backup?.isOn !== true)
+    return end('refused', 'pgcm makes no backups of this cluster');
   if (memberIn(world.spec, member).maintenance) {
     return end('refused', `${member} is in maintenance. To end that, run: pgcm maintenance off ${member}`);
   }

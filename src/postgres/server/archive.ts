@@ -4,6 +4,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../util/editable-text.js';
 import { exec, execOk, type ExecOptions } from '../../util/exec.js';
 import { ifExists } from '../../util/if-exists.js';
+import { fetchCommand } from './backup-archive.js';
 import type { ServerOptions } from './options.js';
 import { PAUSED_COMMAND } from './settings.js';
 import { configuredValue } from './start-settings.js';
@@ -45,8 +46,12 @@ export async function archiveReader(
   signal: AbortSignal,
   timeout: Milliseconds = COMMAND_LIMIT,
 ): Promise<Fetch | undefined> {
-  const command = await configuredValue(options, 'restore_command', signal);
-  if (command === undefined || command === '' || command.startsWith(PAUSED_COMMAND)) return undefined;
+  const own = async (): Promise<string | undefined> =>
+    purpose === 'for-rewind'
+      ? undefined
+      : fetchCommand(options, await configuredValue(options, 'archive_command', signal));
+  const command = (await configuredValue(options, 'restore_command', signal)) || (await own());
+  if (command === undefined || command.startsWith(PAUSED_COMMAND)) return undefined;
   const [folder, file] = [options.stateDirectory, `restored-${purpose}`];
   const path = join(folder, file);
   return async (name, on) => {

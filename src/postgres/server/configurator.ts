@@ -3,6 +3,7 @@ import { changedNames } from '../../domain/spec-changes.js';
 import type { Checked, Configuration, Configurator, RestartFacts } from '../../domain/spec.js';
 import { editable } from '../../util/editable-text.js';
 import { textOf, withConnection, type Row } from '../client/connection.js';
+import { withOwnArchive } from './backup-archive.js';
 import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
 import { lockout, parseRules, type OwnLogins, type ParsedRule } from './check-rules.js';
 import { checkSettings, run } from './check-settings.js';
@@ -33,10 +34,13 @@ export class PostgresConfigurator implements Configurator {
   async overridden({ settings }: Configuration): Promise<readonly string[]> {
     const altered = await readSettings(this.#options.dataDirectory);
     // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
-    return Object.keys(settings).filter((name) => /^(?!\+)/.test(altered[name] ?? '+'));
+    return Object.keys(settings).filter(
+      (name) => /^(?!\+)/.test(altered[name] ?? '+') && !(`pgcm.paused_${name}` in altered),
+    );
   }
 
-  async apply(wanted: Configuration, signal: AbortSignal): Promise<void> {
+  async apply(given: Configuration, signal: AbortSignal): Promise<void> {
+    const wanted = withOwnArchive(this.#options, given);
     const stored = await storedSettings(this.#options);
     if (stored === undefined && Object.keys(wanted.settings).length + wanted.hba.length === 0) return;
     // etcd was restored from a backup. The settings in use are the better ones.
@@ -52,8 +56,9 @@ export class PostgresConfigurator implements Configurator {
     }
   }
 
-  async check(wanted: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked> {
+  async check(given: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked> {
     const options = this.#options;
+    const wanted = withOwnArchive(options, given);
     const changed = changedNames((await storedSettings(options))?.settings ?? {}, wanted.settings);
     const hidden = (await this.overridden(wanted)).filter((name) => changed.includes(name));
     if (hidden.length > 0) {

@@ -8,10 +8,11 @@ import { withEither } from '../../util/deadline.js';
 import { checkSameCluster } from './compare.js';
 import { conninfoTo } from './conninfo.js';
 import { readControlFile } from './control-file.js';
+import { outerFoldersBeside } from './kept-data.js';
 import { saveLeftWal } from './left-wal.js';
 import type { ServerOptions } from './options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
-import { outerFoldersOf, placeFor, type OuterFolders } from './outer-folders.js';
+import { placeFor, type OuterFolders } from './outer-folders.js';
 import { askMember, readPrimaryWal } from './primary-wal.js';
 import { reasonIn, runOnData } from './programs.js';
 import { replaceData } from './replace-data.js';
@@ -39,9 +40,8 @@ export async function copy(
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  const { systemIdentifier } = await readPrimaryWal(options, from, signal);
-  await checkOldData(options, from, systemIdentifier, signal);
-  const old = await outerFoldersOf(options.dataDirectory);
+  await saveOldData(options, from, signal);
+  const old = await outerFoldersBeside(options);
   await replaceData(
     options,
     'copy',
@@ -64,12 +64,12 @@ export async function copy(
  * Checks that the old data belongs to the same cluster as the upstream server, and backs up this member's configuration
  * files. Does nothing if there is no old data, or if a failed operation has overwritten a part of it.
  */
-async function checkOldData(
+export async function saveOldData(
   options: ServerOptions,
   from: Upstream,
-  systemIdentifier: string,
   signal: AbortSignal,
 ): Promise<void> {
+  const { systemIdentifier } = await readPrimaryWal(options, from, signal);
   const { dataDirectory, binDir, local } = options;
   const isEmpty = (await readdir(dataDirectory).catch(() => [])).length === 0;
   if (isEmpty) return;

@@ -2,6 +2,7 @@ import { readdir, readFile, rm } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { NO_ARCHIVE } from '../../domain/backup.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { placeOf, textOf, withConnection, type Connection } from '../client/connection.js';
@@ -67,7 +68,7 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
  * configuration elsewhere, PostgreSQL will not use these three files. In that case, this function writes nothing, and
  * deletes the three default files that initdb has created.
  */
-async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
+export async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');
   if (options.configFile !== '') {
     for (const name of ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf']) await rm(join(folder, name));
@@ -98,6 +99,9 @@ wal_sender_timeout = 5s
 wal_receiver_timeout = 5s
 wal_receiver_status_interval = 1s
 wal_retrieve_retry_interval = 500ms
+# With archive_mode on from the start, backups need no restart.
+archive_mode = on
+archive_command = '${NO_ARCHIVE}'
 # Settings that only apply to one host, such as its certificate.
 include_if_exists '/etc/pgcm/postgresql.conf'
 `;

@@ -5,11 +5,10 @@ import { PgcmError } from '../../domain/errors.js';
 /**
  * Some data can be outside of the data directory: tablespaces, and pg_wal if it is a symbolic link. This file calls
  * their locations "outer folders". An outer folder is usually a mount point, so pgcm cannot rename the folder to swap
- * in a new base backup. Instead, pgcm alternates between two subfolders (SUBFOLDERS). The new backup goes into the
- * subfolder that the old data does not use.
+ * in a new base backup. Instead, pgcm uses numbered subfolders. The new backup goes into the first one that no other
+ * data uses.
  */
-const SUBFOLDERS = ['pgcm-1', 'pgcm-2'];
-const SUBFOLDER_SUFFIX = /\/pgcm-[12]$/;
+const SUBFOLDER_SUFFIX = /\/pgcm-\d+$/;
 
 export interface OuterFolders {
   readonly tablespaces: readonly string[];
@@ -46,8 +45,9 @@ export async function placeFor(location: string, old: OuterFolders): Promise<str
       'refused',
       `the primary has data in ${base}, and this host has no such folder: create this folder, and make the PostgreSQL system user its owner. If the data needs a separate disk, mount the disk there`,
     );
-  const [first = '', second = ''] = SUBFOLDERS.map((name) => join(base, name));
-  const place = [...old.tablespaces, old.wal].includes(first) ? second : first;
+  let number = 1;
+  while ([...old.tablespaces, old.wal].includes(join(base, `pgcm-${number}`))) number += 1;
+  const place = join(base, `pgcm-${number}`);
   // An interrupted copy may have left files behind.
   await rm(place, { recursive: true, force: true });
   return place;

@@ -1,10 +1,11 @@
-import { access, constants, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { access, constants, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { makeFolder, syncFolder } from './files.js';
+import { outerFoldersBeside, resolved } from './kept-data.js';
 import type { ServerOptions } from './options.js';
-import { deleteData, outerFoldersOf } from './outer-folders.js';
+import { deleteData } from './outer-folders.js';
 import { findPostmaster, killProcesses } from './processes.js';
 import { markFinished, markUnfinished, unfinishedWork, type UnfinishedWork } from './state-files.js';
 
@@ -69,7 +70,7 @@ export async function replaceData(
 /** Removes the folders that `replaceData` has left beside the data directory. They can be as large as the data. */
 export async function removeLeftData({ dataDirectory }: Pick<ServerOptions, 'dataDirectory'>): Promise<void> {
   const data = await resolved(dataDirectory);
-  const current = await outerFoldersOf(data);
+  const current = await outerFoldersBeside({ dataDirectory });
   for (const left of [`${data}${NEW_SUFFIX}`, `${data}${OLD_SUFFIX}`]) {
     await deleteData(left, current);
     await rm(left, { recursive: true, force: true });
@@ -130,24 +131,13 @@ export async function endOrphans(
 }
 
 /** Whether the data directory can be renamed. A mount point cannot be renamed. */
-async function canBuildBeside(data: string): Promise<boolean> {
+export async function canBuildBeside(data: string): Promise<boolean> {
   const isWritable = await access(dirname(data), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
   // In each line of mountinfo, the fifth field is the mount point. The kernel escapes a space as \040.
   const mounts = (await readFile('/proc/self/mountinfo', 'utf8'))
     .split('\n')
     .map((line) => line.split(' ')[4]);
   return isWritable && !mounts.includes(data.replace(/ /g, '\\040'));
-}
-
-/**
- * The real path of the data directory. Symbolic links are resolved, so that `replaceData` replaces the target of a link
- * and not the link itself.
- */
-async function resolved(dataDirectory: string): Promise<string> {
-  const found = await realpath(dataDirectory).catch(() => undefined);
-  if (found !== undefined) return found;
-  const above = dirname(dataDirectory);
-  return join(await realpath(above).catch(() => above), basename(dataDirectory));
 }
 
 async function exists(path: string): Promise<boolean> {

@@ -1,3 +1,4 @@
+import { NO_ARCHIVE } from '../../domain/backup.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -8,7 +9,7 @@ import { findPostmaster, sendSignal } from './processes.js';
 import { PAUSED_COMMAND } from './settings.js';
 import { configuredValue } from './start-settings.js';
 
-const NAMES = ['restore_command', 'archive_mode', 'archive_library'] as const;
+const NAMES = ['restore_command', 'archive_mode', 'archive_library', 'archive_command'] as const;
 const IN_USE = `SELECT ${NAMES.map((name) => `current_setting('${name}', true) AS ${name}`).join(', ')}`;
 
 /**
@@ -61,9 +62,12 @@ export async function writeAndReload({ dataDirectory }: ServerOptions, pauses: P
 }
 
 /** Takes the values of NAMES. */
-function toPause([restore = '', mode = 'off', library = '']: readonly (string | undefined)[]): Pausable[] {
+function toPause([restore = '', mode = 'off', library = '', command = '']: readonly (
+  | string
+  | undefined
+)[]): Pausable[] {
   const names: Pausable[] = restore === '' ? [] : ['restore_command'];
-  if (mode !== 'off') names.push('archive_command');
+  if (mode !== 'off' && (command !== NO_ARCHIVE || library !== '')) names.push('archive_command');
   if (mode !== 'off' && library !== '') names.push('archive_library');
   return names;
 }

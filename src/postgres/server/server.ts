@@ -135,8 +135,12 @@ export class PostgresServer implements Server {
     onProgress: (progress: CopyProgress) => void,
     signal: AbortSignal,
   ): Promise<void> {
+    await this.replacing(() => copy(this.#options, from, onProgress, signal), signal);
+  }
+
+  async replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
     await this.#endOrphans(signal);
-    await this.archive.during(() => copy(this.#options, from, onProgress, signal));
+    return this.archive.during(work);
   }
 
   async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {

@@ -82,6 +82,12 @@ export function aroundRules(text: string): readonly [before: string, after: stri
   return [kept.slice(0, place).join(''), kept.slice(place).join('')];
 }
 
+export function rulesIn(text: string): readonly string[] {
+  const lines = linesIn(text).map((line) => line.trim());
+  const [first, last] = [lines.indexOf(FIRST), lines.indexOf(LAST)];
+  return first < 0 ? [] : lines.slice(first + 1, Math.max(0, last));
+}
+
 export function withRules(text: string, rules: readonly string[], newline: string): string {
   const [before, after] = aroundRules(text);
   if (rules.length === 0) return before + after;

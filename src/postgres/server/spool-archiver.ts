@@ -7,6 +7,7 @@ import { withConnection, WRITTEN_TIMELINE } from '../client/connection.js';
 import { archiveReader, runArchiveCommand } from './archive.js';
 import { ARCHIVING, Pauses } from './archive-pauses.js';
 import { ArchiveStatus } from './archive-status.js';
+import { fetchCommand } from './backup-archive.js';
 import { makeFolder, syncFolder } from './files.js';
 import type { ServerOptions } from './options.js';
 import { sortSpool, type SortedSpool } from './spool-histories.js';
@@ -42,7 +43,8 @@ export class SpoolArchiver {
     // During a rewind, the configuration files can be those of the source.
     if (name === undefined || (await unfinishedWork(options)) !== undefined) return false;
     try {
-      if (!(await this.#archive(spool, name, standing, signal))) return false;
+      const isSuperfluous = sorted.placeholders.includes(name) && (await this.#wouldOverwrite(name, signal));
+      if (!isSuperfluous && !(await this.#archive(spool, name, standing, signal))) return false;
     } catch (error) {
       if (signal.aborted) throw error;
       const isNeeded = !sorted.placeholders.includes(name) && !name.endsWith('.partial');
@@ -58,6 +60,14 @@ export class SpoolArchiver {
     this.#failures.delete(name);
     if (this.#failures.size === 0) await spool.setError(undefined);
     return true;
+  }
+
+  /** pgBackRest overwrites history files, and a number may have a real one from before a restore was undone. */
+  async #wouldOverwrite(name: string, signal: AbortSignal): Promise<boolean> {
+    const options = this.#options;
+    if (fetchCommand(options, await configuredValue(options, 'archive_command', signal)) === undefined)
+      return false;
+    return (await (await archiveReader(options, 'for-spool', signal))?.(name, signal)) !== undefined;
   }
 
   async #choose(spool: WalSpool, { wanted, placeholders }: SortedSpool): Promise<string | undefined> {

@@ -1,0 +1,113 @@
+import { statfs } from 'node:fs/promises';
+import type { Backup, BackupPolicy, BackupStore } from '../domain/backup.js';
+import type { Milliseconds } from '../domain/time.js';
+import { textOf, withConnection, type Row } from '../postgres/client/connection.js';
+import { resolved } from '../postgres/server/kept-data.js';
+import type { ServerOptions } from '../postgres/server/options.js';
+import { quoteText } from '../postgres/server/settings.js';
+import { until } from '../util/until.js';
+import { removeCopy, verify } from './copies.js';
+import { fillGaps } from './gaps.js';
+import { MemberData } from './member-data.js';
+import { PgBackRest, type OnPercent } from './pgbackrest.js';
+import type { OnProgress } from './recover.js';
+import { gigabytes } from './room.js';
+import { Tasks, type TaskParts } from './tasks.js';
+
+const FLUSH_LIMIT: Milliseconds = 20_000;
+
+/** All that a member does with the repository. Only a cluster with backups loads this code. */
+export class LocalBackups {
+  readonly data: MemberData;
+  readonly tasks: Tasks;
+  readonly #options: ServerOptions;
+  readonly #store: Pick<BackupStore, 'repository'>;
+  readonly #tool: PgBackRest;
+
+  constructor(options: ServerOptions, parts: TaskParts) {
+    this.#options = options;
+    this.#store = parts.store;
+    this.#tool = new PgBackRest(options);
+    this.data = new MemberData(options, this.#tool);
+    this.tasks = new Tasks(options, this.data, parts);
+  }
+
+  async configure({ repository, keep }: BackupPolicy, signal: AbortSignal): Promise<void> {
+    await this.#tool.configure(await this.#store.repository(repository, signal), keep);
+  }
+
+  /** @returns the backups, and a warning if the repository will soon be full */
+  async survey(
+    { location }: BackupPolicy,
+    signal: AbortSignal,
+  ): Promise<{ backups: readonly Backup[]; problem: string }> {
+    const { backups: stored } = await this.#tool.inventory(signal);
+    const backups = stored.map(({ timeline: _timeline, end: _end, ...backup }) => backup);
+    if (!location.startsWith('/')) return { backups, problem: '' };
+    const { bavail, bsize } = await statfs(location);
+    const needed = 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0);
+    const problem = `${location} has only ${gigabytes(bavail * bsize)} free, which is less than two full backups`;
+    return { backups, problem: bavail * bsize < needed ? problem : '' };
+  }
+
+  /** False for a moment after a promotion, and until the restart that turns archive_mode on. */
+  async isArchiving(signal: AbortSignal): Promise<boolean> {
+    const [row] = await this.#ask('SHOW archive_command', signal);
+    return textOf(row?.['archive_command']).includes('pgbackrest');
+  }
+
+  /** When this primary has last archived a file. */
+  async archivedAt(signal: AbortSignal): Promise<string | undefined> {
+    const [row] = await this.#ask(
+      'SELECT 1000 * extract(epoch FROM last_archived_time)::float8 AS at FROM pg_stat_archiver',
+      signal,
+    );
+    return typeof row?.['at'] === 'number' ? new Date(row['at']).toISOString() : undefined;
+  }
+
+  /** Archives all WAL so far. A restore to a time needs a commit after that time, so this makes one. */
+  async flush(signal: AbortSignal): Promise<void> {
+    await this.#ask(
+      'BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SELECT pg_current_xact_id(); COMMIT',
+      signal,
+    );
+    const [row] = await this.#ask('SELECT pg_walfile_name(pg_switch_wal()) AS name', signal);
+    const waiting = `SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready' AND name <= ${quoteText(`${textOf(row?.['name'])}.ready`)}`;
+    const polling = { what: 'waiting for the archiver', every: 100, limit: FLUSH_LIMIT };
+    await until(async () => (await this.#ask(waiting, signal)).length === 0, polling, signal);
+  }
+
+  fillGaps(timeline: number, signal: AbortSignal): Promise<readonly string[]> {
+    return fillGaps(this.#options, this.#tool, timeline, signal);
+  }
+
+  /** @returns the label of the new backup */
+  async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<string> {
+    await this.#tool.backUp(isFull, onPercent, signal);
+    return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
+  }
+
+  async verify(policy: BackupPolicy, onProgress: OnProgress, signal: AbortSignal): Promise<string> {
+    return verify(
+      { options: this.#options, tool: this.#tool, folder: await this.#scratch(policy), onProgress },
+      signal,
+    );
+  }
+
+  /** Removes what a verification has left when pgcm was killed. */
+  async tidy(policy: BackupPolicy): Promise<void> {
+    await removeCopy(await this.#scratch(policy));
+  }
+
+  async #scratch({ scratch }: BackupPolicy): Promise<string> {
+    const { dataDirectory, member } = this.#options;
+    return scratch === ''
+      ? `${await resolved(dataDirectory)}.pgcm-verify`
+      : `${scratch}/pgcm-verify-${member}`;
+  }
+
+  #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {
+    const { local } = this.#options;
+    return withConnection(local, FLUSH_LIMIT, signal, (connection) => connection.query(sql));
+  }
+}

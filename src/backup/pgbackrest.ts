@@ -1,0 +1,270 @@
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { Backup, Repository } from '../domain/backup.js';
+import { PgcmError } from '../domain/errors.js';
+import type { Milliseconds } from '../domain/time.js';
+import { parsePosition } from '../domain/wal-position.js';
+import { makeFolder, replaceDurably } from '../postgres/server/files.js';
+import type { ServerOptions } from '../postgres/server/options.js';
+import { DATA_DIRECTORY_VARIABLE } from '../postgres/server/processes.js';
+import { timelineOf } from '../postgres/server/wal-segment.js';
+import { exec, type ExecOptions, type ExecResult } from '../util/exec.js';
+import { shellWord } from '../util/shell-word.js';
+
+const STANZA = '--stanza=pgcm';
+
+/** For a command that reads or writes a few small files. */
+const SHORT: Milliseconds = 45_000;
+const LONG: Milliseconds = 7 * 24 * 3_600_000;
+
+/** A backup, with the place in the WAL from which it is consistent. */
+export interface Stored extends Backup {
+  readonly timeline: number;
+  readonly end: bigint;
+}
+
+/** What the repository has of the database that it serves now. */
+export interface Inventory {
+  /** Undefined if no cluster uses the repository yet. */
+  readonly database: { readonly system: string; readonly version: string } | undefined;
+  /** The oldest comes first. */
+  readonly backups: readonly Stored[];
+  /** The folder with the WAL, and the name of its last segment. */
+  readonly archive: { readonly folder: string; readonly last: string } | undefined;
+}
+
+export type OnPercent = (percent: number) => void;
+
+/** Runs pgBackRest. Its secrets are only in its configuration file, which only the owner can read. */
+export class PgBackRest {
+  readonly #options: ServerOptions;
+  readonly #file: string;
+
+  /** @param folder has the configuration file */
+  constructor(options: ServerOptions, folder: string = options.stateDirectory) {
+    this.#options = options;
+    this.#file = join(folder, 'pgbackrest.conf');
+  }
+
+  /** @param keep see `BackupPolicy` */
+  async configure({ options, authority }: Repository, keep: string): Promise<void> {
+    const { dataDirectory, local } = this.#options;
+    const folder = join(this.#file, '..');
+    const caFile = join(folder, 'pgbackrest-ca.crt');
+    await makeFolder(folder);
+    if (authority !== '') await replaceDurably(caFile, authority);
+    const repository = {
+      ...options,
+      ...(authority !== '' && { 'storage-ca-file': caFile }),
+      bundle: 'y',
+      'retention-full': String(Number.parseInt(keep, 10)),
+      'retention-full-type': keep.endsWith('d') ? 'time' : 'count',
+    };
+    const lines = [
+      '# Written by pgcm. To change it, run: pgcm backup setup',
+      '[global]',
+      ...Object.entries(repository).map(([name, value]) => `repo1-${name}=${value}`),
+      // Without archive-push-queue-max, pgBackRest never drops WAL.
+      ...[
+        'compress-type=zst',
+        'process-max=2',
+        'start-fast=y',
+        'log-level-file=off',
+        'log-level-console=off',
+      ],
+      ...['log-level-stderr=warn', `lock-path=${join(folder, 'pgbackrest-lock')}`],
+      '[pgcm]',
+      ...[`pg1-path=${dataDirectory}`, `pg1-socket-path=${local.socketDir}`, `pg1-port=${local.port}`],
+      `pg1-user=${local.user}`,
+    ];
+    await replaceDurably(this.#file, `${lines.join('\n')}\n`, 0o600);
+  }
+
+  /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */
+  restoreCommand(data: string): string {
+    const words = [`--config=${this.#file}`, `--pg1-path=${data}`].map((word) =>
+      shellWord(word).replaceAll('%', '%%'),
+    );
+    return `pgbackrest ${words.join(' ')} ${STANZA} archive-get %f "%p" || exit $(($? == 1 ? 1 : 255))`;
+  }
+
+  async inventory(signal: AbortSignal): Promise<Inventory> {
+    const { stdout } = await this.#run('read the repository', [STANZA, 'info', '--output=json'], { signal });
+    // The system identifier has more digits than a number can hold.
+    const [info] = infoSchema.parse(JSON.parse(stdout.replace(/("system-id":)(\d+)/g, '$1"$2"')));
+    const failure = info.repo.find(({ status }) => status.code === 99)?.status.message;
+    if (failure !== undefined) throw this.#error('read the repository', failure);
+    const database = info.db.at(-1);
+    const { id, max } = info.archive.find((one) => one.database.id === database?.id) ?? {};
+    const time = (seconds: number): string => new Date(seconds * 1_000).toISOString();
+    return {
+      database: database && { system: database['system-id'], version: database.version },
+      archive:
+        id === undefined || !max ? undefined : { folder: `archive/pgcm/${id}`, last: max.slice(0, 24) },
+      backups: info.backup
+        .filter((one) => one.database.id === database?.id)
+        .map(({ label, type, timestamp, info: sizes, archive, lsn }) => ({
+          label,
+          isFull: type === 'full',
+          startedAt: time(timestamp.start),
+          endedAt: time(timestamp.stop + 1),
+          size: sizes.size,
+          storedSize: sizes.repository.delta,
+          timeline: timelineOf(archive.stop),
+          end: parsePosition(lsn.stop) ?? 0n,
+        })),
+    };
+  }
+
+  /** The entries of a folder in the repository, with the times at which they were stored. */
+  async list(folder: string, signal: AbortSignal): Promise<ReadonlyMap<string, Date>> {
+    const args = ['repo-ls', '--output=json', ...(folder === '' ? [] : [folder])];
+    const { stdout } = await this.#run('read the repository', args, { signal });
+    const entries = z.record(z.string(), z.object({ time: z.number().default(0) })).parse(JSON.parse(stdout));
+    return new Map(Object.entries(entries).map(([name, { time }]) => [name, new Date(time * 1_000)]));
+  }
+
+  /** @returns undefined if the archive has no such history file */
+  async history(archive: string, name: string, signal: AbortSignal): Promise<string | undefined> {
+    const args = ['repo-get', '--ignore-missing', `${archive}/${name}`];
+    const { status, stdout } = await this.#run('read the archive', args, { signal }, [1]);
+    return status === 0 ? stdout : undefined;
+  }
+
+  async put(name: string, signal: AbortSignal): Promise<void> {
+    await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input: 'pgcm\n' });
+  }
+
+  async remove(name: string, signal: AbortSignal): Promise<void> {
+    await this.#run('delete in the repository', ['repo-rm', name], { signal });
+  }
+
+  async createStanza(signal: AbortSignal): Promise<void> {
+    await this.#run('prepare the repository', [STANZA, 'stanza-create'], { signal });
+  }
+
+  async push(path: string, signal: AbortSignal): Promise<void> {
+    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: 10 * SHORT });
+  }
+
+  async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
+    await this.#runLong(
+      'make a backup',
+      ['backup', `--type=${isFull ? 'full' : 'diff'}`],
+      '',
+      onPercent,
+      signal,
+    );
+  }
+
+  /** Copies the files of a backup. The caller replays the WAL. */
+  async restore(
+    label: string,
+    { data, places }: { readonly data: string; readonly places: readonly string[] },
+    onPercent: OnPercent,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const args = [
+      'restore',
+      `--set=${label}`,
+      `--pg1-path=${data}`,
+      '--type=standby',
+      '--target-timeline=current',
+    ];
+    await this.#runLong(`restore the backup ${label}`, [...args, ...places], data, onPercent, signal);
+  }
+
+  /** The names and paths of a backup's tablespaces. */
+  async tablespaces(
+    label: string,
+    signal: AbortSignal,
+  ): Promise<readonly { oid: number; destination: string }[]> {
+    const args = [STANZA, 'info', '--output=json', `--set=${label}`];
+    const { stdout } = await this.#run('read the repository', args, { signal });
+    const tablespace = z.array(z.object({ oid: z.coerce.number(), destination: z.string() })).nullish();
+    const [info] = z
+      .tuple([z.object({ backup: z.array(z.object({ tablespace })) })])
+      .parse(JSON.parse(stdout));
+    return info.backup.flatMap((one) => one.tablespace ?? []);
+  }
+
+  async #runLong(
+    what: string,
+    args: readonly string[],
+    data: string,
+    onPercent: OnPercent,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const onError = (text: string): void => {
+      const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
+      if (percent !== undefined) onPercent(Number(percent));
+    };
+    // There is one line for each file, so only the end is kept.
+    const how = { signal, timeout: LONG, onError, maxOutput: 16_384, keepsEnd: true, data };
+    await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);
+  }
+
+  async #run(
+    what: string,
+    args: readonly string[],
+    { data = '', ...how }: Partial<ExecOptions> & { readonly signal: AbortSignal; readonly data?: string },
+    accepted: readonly number[] = [],
+  ): Promise<ExecResult> {
+    // Variables such as PGBACKREST_REPO1_PATH would override the file.
+    const environment = [
+      '-i',
+      'LC_ALL=C',
+      `PATH=${process.env['PATH'] ?? '/usr/bin'}`,
+      `${DATA_DIRECTORY_VARIABLE}=${data}`,
+    ];
+    const result = await exec('env', [...environment, 'pgbackrest', `--config=${this.#file}`, ...args], {
+      timeout: SHORT,
+      what: `pgBackRest on ${this.#options.member} tried to ${what}`,
+      ...how,
+    });
+    if (result.status === 0 || accepted.includes(result.status)) return result;
+    if (result.status === 127)
+      throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
+    throw this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
+  }
+
+  #error(what: string, output: string): PgcmError {
+    return new PgcmError(
+      'unavailable',
+      `pgBackRest on ${this.#options.member} could not ${what}: ${reasonIn(output)}`,
+    );
+  }
+}
+
+/** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
+export function reasonIn(output: string): string {
+  if (/found outside of section|cipher header invalid|unable to flush/.test(output))
+    return 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
+  const [first = ''] = output.trim().split('\n');
+  const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];
+  return `${first
+    .replace(/^ERROR: \[\d+\]: /, '')
+    .replace(/:$/, '')
+    .slice(0, 400)}${code === undefined ? '' : ` (${code})`}`;
+}
+
+const database = z.object({ id: z.number() });
+
+const infoSchema = z.tuple([
+  z.object({
+    repo: z.array(z.object({ status: z.object({ code: z.number(), message: z.string() }) })),
+    db: z.array(z.object({ id: z.number(), 'system-id': z.string(), version: z.string() })),
+    archive: z.array(z.object({ database, id: z.string(), max: z.string().nullable() })),
+    backup: z.array(
+      z.object({
+        database,
+        label: z.string().regex(/^[\w-]+$/),
+        type: z.string(),
+        timestamp: z.object({ start: z.number(), stop: z.number() }),
+        info: z.object({ size: z.number(), repository: z.object({ delta: z.number() }) }),
+        archive: z.object({ stop: z.string() }),
+        lsn: z.object({ stop: z.string() }),
+      }),
+    ),
+  }),
+]);

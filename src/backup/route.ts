@@ -1,0 +1,100 @@
+import { PgcmError } from '../domain/errors.js';
+import type { TimelineSwitch } from '../domain/postgres.js';
+import { describeTarget, type Target } from '../domain/restore-target.js';
+import { parentIn } from '../postgres/server/histories.js';
+import { historyName, parseTimelineHistory } from '../postgres/server/timeline-history.js';
+import { timelineOf } from '../postgres/server/wal-segment.js';
+import type { Inventory, PgBackRest, Stored } from './pgbackrest.js';
+
+/** The way from a backup to the target of a restore. */
+export interface Route {
+  readonly target: Target;
+  /** The backups that may lead there. The best comes first. */
+  readonly backups: readonly [Stored, ...Stored[]];
+  /** The timeline to follow, and its history file. */
+  readonly timeline: number;
+  readonly history: string;
+  /** The highest timeline number in the archive. */
+  readonly highest: number;
+  /** The last segment in the archive, and when it was stored. */
+  readonly last: string;
+  readonly lastAt: Date;
+}
+
+type Source = Pick<PgBackRest, 'inventory' | 'list' | 'history'>;
+
+/** @throws PgcmError `refused` if the target cannot be reached */
+export async function findRoute(source: Source, target: Target, signal: AbortSignal): Promise<Route> {
+  const { backups, archive } = await source.inventory(signal);
+  const [oldest] = backups;
+  if (oldest === undefined || archive === undefined) {
+    throw new PgcmError('refused', 'the repository has no backup yet. To make one, run: pgcm backup now');
+  }
+  const files = await source.list(`${archive.folder}/${archive.last.slice(0, 16)}`, signal);
+  const lastAt = [...files].find(([name]) => name.startsWith(archive.last))?.[1] ?? new Date(0);
+  const { timeline, history, highest } = await chooseTimeline(source, archive, target, signal);
+  const switches = timeline === 1 ? [] : parseTimelineHistory(history, timeline, 'the archive');
+  const [best, ...older] = backups.filter((one) => leadsTo(one, target, timeline, switches)).reverse();
+  // The time of a file is rounded down to seconds.
+  const isLate = target.kind === 'time' && target.time.getTime() >= lastAt.getTime() + 1_000;
+  if (best === undefined || isLate) {
+    const range = `The backups reach from ${oldest.endedAt} to ${lastAt.toISOString()}`;
+    throw new PgcmError(
+      'refused',
+      `${describeTarget(target)} cannot be restored. ${range}. See: pgcm backup list`,
+    );
+  }
+  // Nothing says where a restore point is, so the backups are tried in turn.
+  const candidates = target.kind === 'point' ? older : [];
+  return { target, backups: [best, ...candidates], timeline, history, highest, last: archive.last, lastAt };
+}
+
+function leadsTo(
+  backup: Stored,
+  target: Target,
+  timeline: number,
+  switches: readonly TimelineSwitch[],
+): boolean {
+  const fork = switches.find((one) => one.timeline === backup.timeline)?.position;
+  if (backup.timeline !== timeline && (fork === undefined || backup.end > fork)) return false;
+  if (target.kind === 'time') return Date.parse(backup.endedAt) <= target.time.getTime();
+  return target.kind !== 'position' || backup.end <= target.position;
+}
+
+/**
+ * Failovers continue one line of history, and its newest timeline leads to any time. But a restore of the cluster begins
+ * a new line. A time before that restore belongs to the old line, so that a restore that went too far can be corrected.
+ */
+async function chooseTimeline(
+  source: Source,
+  { folder }: NonNullable<Inventory['archive']>,
+  target: Target,
+  signal: AbortSignal,
+): Promise<Pick<Route, 'timeline' | 'history' | 'highest'>> {
+  const files = await source.list(folder, signal);
+  const numbers = [...files.keys()]
+    .filter((name) => name.endsWith('.history'))
+    .map(timelineOf)
+    .sort((a, b) => b - a);
+  /** The newest timeline that was really used, above `floor` and below `limit`. */
+  const newest = async (
+    limit: number,
+    floor = 1,
+  ): Promise<{ timeline: number; history: string } | undefined> => {
+    for (const timeline of numbers.filter((one) => one < limit && one > floor)) {
+      const history = (await source.history(folder, historyName(timeline), signal)) ?? '';
+      if (parentIn(history) !== undefined) return { timeline, history };
+    }
+    return undefined;
+  };
+  const first = { timeline: 1, history: '' };
+  let line = (await newest(Infinity)) ?? first;
+  for (let at = line; target.kind === 'time' && at.timeline > 1;) {
+    if ((files.get(historyName(at.timeline)) ?? 0) <= target.time) break;
+    const before = (await newest(at.timeline)) ?? first;
+    const isFailover = at.history.trimEnd().endsWith('no recovery target specified');
+    if (!isFailover || parentIn(at.history) !== before.timeline) line = before;
+    at = before;
+  }
+  return { ...line, highest: numbers[0] ?? 1 };
+}

@@ -1,0 +1,171 @@
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { NO_ARCHIVE, type BackupStore } from '../domain/backup.js';
+import { requireRecord, type EntitlementStore } from '../domain/entitlement.js';
+import { hasCode, PgcmError } from '../domain/errors.js';
+import type { Operation, TaskKind } from '../domain/operation.js';
+import { targetFrom } from '../domain/restore-target.js';
+import { keptFolder, restoreFolder } from '../postgres/server/kept-data.js';
+import type { ServerOptions } from '../postgres/server/options.js';
+import { configuredValue } from '../postgres/server/start-settings.js';
+import { markFinished } from '../postgres/server/state-files.js';
+import { retry } from '../util/retry.js';
+import type { MemberData } from './member-data.js';
+import { PgBackRest } from './pgbackrest.js';
+import type { OnProgress } from './recover.js';
+
+export interface TaskParts {
+  readonly store: Pick<BackupStore, 'repository'>;
+  readonly record: Pick<EntitlementStore, 'read' | 'write'>;
+}
+
+/** With this target, a restore returns to the data that the operation with the following id has kept. */
+const UNDO = 'undo:';
+
+/** A member's part in `pgcm backup setup` and `pgcm restore`. Each task can be repeated after a crash. */
+export class Tasks {
+  readonly #options: ServerOptions;
+  readonly #data: MemberData;
+  readonly #parts: TaskParts;
+
+  constructor(options: ServerOptions, data: MemberData, parts: TaskParts) {
+    this.#options = options;
+    this.#data = data;
+    this.#parts = parts;
+  }
+
+  /** @throws PgcmError with the problem for the answer */
+  carryOut(kind: TaskKind, operation: Operation, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+    switch (kind) {
+      case 'write-probe':
+        return this.#withProposed(operation, signal, (tool) => this.#writeProbe(tool, operation, signal));
+      case 'read-probes':
+        return this.#withProposed(operation, signal, (tool) => this.#readProbes(tool, operation, signal));
+      case 'end-probe':
+        return this.#withProposed(operation, signal, (tool) => this.#endProbe(tool, operation, signal));
+      case 'prepare':
+        return this.#prepare(operation, onProgress, signal);
+      case 'swap':
+        return this.#swap(operation, signal);
+      case 'discard':
+        return this.#data.dropKept();
+    }
+  }
+
+  /** The member's own configuration stays as it is until the spec has the new repository. */
+  async #withProposed(
+    { proposal }: Operation,
+    signal: AbortSignal,
+    use: (tool: PgBackRest) => Promise<void>,
+  ): Promise<void> {
+    const { repository = '', keep = '' } = proposal?.backup ?? {};
+    const folder = join(this.#options.stateDirectory, 'proposed-repository');
+    const tool = new PgBackRest(this.#options, folder);
+    try {
+      await tool.configure(await this.#parts.store.repository(repository, signal), keep);
+      await use(tool);
+    } finally {
+      await rm(folder, { recursive: true, force: true });
+    }
+  }
+
+  async #writeProbe(tool: PgBackRest, { id, flags }: Operation, signal: AbortSignal): Promise<void> {
+    const options = this.#options;
+    const { database } = await tool.inventory(signal);
+    const { system } = requireRecord(await this.#parts.record.read(signal)).record;
+    if (database !== undefined && database.system !== system) {
+      throw new PgcmError(
+        'refused',
+        'the repository has the backups of another cluster. Choose another folder or path',
+      );
+    }
+    const commands = await Promise.all(
+      ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
+    );
+    const isOwn = (command = ''): boolean =>
+      ['', NO_ARCHIVE].includes(command) || command.includes('--stanza=pgcm archive-push');
+    if (!commands.every(isOwn) && !flags.includes('force')) {
+      throw new PgcmError(
+        'refused',
+        'PostgreSQL has a WAL archive already, which would get no more files. To accept this, add --force',
+      );
+    }
+    if ((commands[1] ?? '') !== '')
+      throw new PgcmError(
+        'refused',
+        'archive_library is set, and would override pgBackRest. Remove it first',
+      );
+    await tool.put(probeName(id, options.member), signal);
+  }
+
+  async #readProbes(tool: PgBackRest, { id, todo }: Operation, signal: AbortSignal): Promise<void> {
+    const files = await tool.list('', signal);
+    const unseen = todo.filter((member) => !files.has(probeName(id, member)));
+    if (unseen.length === 0) return;
+    throw new PgcmError(
+      'refused',
+      `the file that ${unseen.join(' and ')} has written is not there. The repository must be shared by all members`,
+    );
+  }
+
+  async #endProbe(tool: PgBackRest, { id, to }: Operation, signal: AbortSignal): Promise<void> {
+    const { member } = this.#options;
+    await tool.remove(probeName(id, member), signal);
+    if (to === member) await tool.createStanza(signal);
+  }
+
+  async #prepare(operation: Operation, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+    const { id, target = '', flags } = operation;
+    if (target.startsWith(UNDO)) {
+      const folder = await this.#source(operation);
+      if ((await this.#data.control(folder, signal)) === undefined)
+        throw new PgcmError('refused', `${folder} does not exist`);
+    } else if (flags.includes('dry-run')) await this.#data.examine(targetFrom(target), signal);
+    else {
+      const { highest } = requireRecord(await this.#parts.record.read(signal)).record;
+      await this.#data.prepare(id, targetFrom(target), highest, onProgress, signal);
+    }
+  }
+
+  /**
+   * The record comes first: from then on, only this member may be promoted, with whichever data it has. In the other
+   * order, a member that is still entitled could have restored data, and so lack acknowledged commits.
+   */
+  async #swap(operation: Operation, signal: AbortSignal): Promise<void> {
+    const options = this.#options;
+    const folder = await this.#source(operation);
+    const control = await this.#data.control(folder, signal);
+    if (control === undefined) return markFinished(options);
+    const { record: store } = this.#parts;
+    const commit = async (): Promise<void> => {
+      const { record, revision } = requireRecord(await store.read(signal));
+      const isUndo = operation.target?.startsWith(UNDO) === true;
+      if (!isUndo && record.highest > control.timeline) {
+        throw new PgcmError('refused', 'the primary has changed too often during the restore. Try again');
+      }
+      const timeline = isUndo ? record.highest + 1 : control.timeline;
+      const entitled = new Map([[options.member, control.checkpoint]]);
+      const next = {
+        ...record,
+        counter: record.counter + 1,
+        primary: options.member,
+        timeline,
+        highest: timeline,
+        claim: undefined,
+        entitled,
+      };
+      const { kind } = await store.write(next, revision, signal);
+      if (kind !== 'made') throw new PgcmError('conflict', 'etcd has not confirmed the new record');
+    };
+    await retry(commit, { min: 100, max: 2_000 }, signal, (error) => !hasCode(error, 'refused'));
+    await this.#data.swap(operation.id, folder, new AbortController().signal);
+  }
+
+  #source({ target = '' }: Operation): Promise<string> {
+    return target.startsWith(UNDO)
+      ? keptFolder(this.#options, target.slice(UNDO.length).replace(/\W/g, ''))
+      : restoreFolder(this.#options);
+  }
+}
+
+const probeName = (operation: string, member: string): string => `pgcm-probe-${operation}-${member}`;

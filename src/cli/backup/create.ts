@@ -1,0 +1,38 @@
+import { restoreFirstMember } from '../../backup/first-member.js';
+import type { ConfigOf } from '../../config/options.js';
+import type { ServerState } from '../../domain/server.js';
+import type { Etcd } from '../../etcd/client/client.js';
+import { EtcdBackupStore } from '../../etcd/stores/backup-store.js';
+import type { ServerOptions } from '../../postgres/server/options.js';
+import { progressLines } from './into.js';
+import { readKit } from './kit.js';
+import { parseTarget } from './target.js';
+
+interface Parts {
+  readonly config: ConfigOf<'create'>;
+  readonly etcd: Etcd;
+  readonly options: ServerOptions;
+  readonly say: (text: string) => unknown;
+}
+
+/** `pgcm create --from-backup`. The new cluster goes on using the repository. */
+export async function restore(
+  { config, etcd, options, say }: Parts,
+  state: ServerState,
+  signal: AbortSignal,
+): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
+  const { repository, policy } = await readKit(config['from-backup']);
+  const target = parseTarget(config.to || 'latest', new Date());
+  const source = {
+    repository,
+    policy,
+    target,
+    isForced: config.force,
+    onProgress: progressLines((text) => say(text.trim())),
+  };
+  const { control, spec } = await restoreFirstMember(options, state, source, signal);
+  const store = new EtcdBackupStore(etcd);
+  await store.putRepository(repository, signal);
+  await store.putFirstSpec(spec, signal);
+  return { system: control.systemIdentifier, timeline: control.timeline, position: control.checkpoint };
+}

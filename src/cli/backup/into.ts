@@ -1,0 +1,86 @@
+import { chown, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { startCopy } from '../../backup/copies.js';
+import { PgBackRest } from '../../backup/pgbackrest.js';
+import { findRoute } from '../../backup/route.js';
+import type { Repository } from '../../domain/backup.js';
+import { describeTarget, type Target } from '../../domain/restore-target.js';
+import { execOk } from '../../util/exec.js';
+import { shellWord } from '../../util/shell-word.js';
+import type { CommandContext } from '../context.js';
+import { serverOptions } from '../native.js';
+import { progressBar } from '../operations/watch.js';
+
+const OWNER = 'postgres';
+
+/** `pgcm restore --into FOLDER`. */
+export async function restoreInto(
+  context: CommandContext<'restore'>,
+  repository: Repository,
+  target: Target,
+): Promise<number> {
+  const { config, signal, stdout, stderr } = context;
+  const folder = resolve(config.into);
+  const isRoot = process.getuid?.() === 0;
+  if (isRoot) await becomeOwner(config['dry-run'] ? undefined : folder, signal);
+  // On a host that is no member, there is no data directory to take settings from.
+  const options = serverOptions({
+    ...config,
+    'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
+  });
+  const secrets = await mkdtemp(join(tmpdir(), 'pgcm-'));
+  try {
+    const tool = new PgBackRest(options, secrets);
+    await tool.configure(repository, '1');
+    if (config['dry-run']) {
+      const { backups } = await findRoute(tool, target, signal);
+      const message = `pgcm would restore the backup ${backups[0].label} into ${folder}, and replay to ${describeTarget(target)}`;
+      stdout.write(
+        config.json
+          ? `${JSON.stringify({ outcome: { result: 'done', message } })}\n`
+          : `Dry run: ${message}\n`,
+      );
+      return 0;
+    }
+    const onProgress = progressLines((text) => (config.json ? stderr : stdout).write(text));
+    const { server, backup } = await startCopy({ options, tool, folder, target, onProgress }, signal);
+    const as = isRoot ? `runuser -u ${OWNER} -- ` : '';
+    const facts = { backup: backup.label, socket_dir: folder, port: server.local.port, data: server.data };
+    const text = `Done: a separate server has the data as of ${describeTarget(target)}. The cluster is unchanged.
+
+Connect:      ${as}psql -h ${shellWord(folder)} -p ${server.local.port} DATABASE
+Get a table:  ${as}pg_dump -h ${shellWord(folder)} -p ${server.local.port} -t TABLE DATABASE
+Afterwards:   ${as}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop && rm -r ${shellWord(folder)}
+`;
+    stdout.write(config.json ? `${JSON.stringify(facts)}\n` : text);
+    return 0;
+  } finally {
+    await rm(secrets, { recursive: true, force: true });
+  }
+}
+
+export function progressLines(write: (text: string) => unknown): (step: string, percent: number) => void {
+  let shown = '';
+  return (step, percent) => {
+    const line = `  ${progressBar(percent)} ${step}\n`;
+    if (line !== shown) write((shown = line));
+  };
+}
+
+/** PostgreSQL refuses to run as root. A folder that has files keeps its owner. */
+async function becomeOwner(folder: string | undefined, signal: AbortSignal): Promise<void> {
+  const [uid = 0, gid = 0] = await Promise.all(
+    ['-u', '-g'].map(async (flag) =>
+      Number((await execOk('id', [flag, OWNER], { signal, timeout: 10_000 })).stdout),
+    ),
+  );
+  if (folder !== undefined) {
+    await mkdir(folder, { recursive: true });
+    if ((await readdir(folder)).every((name) => name === 'lost+found')) await chown(folder, uid, gid);
+  }
+  process.chdir('/');
+  (process as NodeJS.Process & { initgroups(user: string, group: number): void }).initgroups(OWNER, gid);
+  process.setgid?.(gid);
+  process.setuid?.(uid);
+}

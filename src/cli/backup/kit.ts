@@ -1,0 +1,47 @@
+import { z } from 'zod';
+import type { BackupPolicy, Repository } from '../../domain/backup.js';
+import { PgcmError } from '../../domain/errors.js';
+import { backupPolicy, repositoryRecord } from '../../etcd/stores/backup-records.js';
+import { clusterSecrets, type ClusterSecrets } from '../../setup/cluster-secrets.js';
+import { readUserText, SMALL_FILE } from '../../util/user-file.js';
+
+/** All that is needed to get the data back when every host is gone. */
+export interface Kit {
+  readonly repository: Repository;
+  readonly policy: BackupPolicy;
+  /** Only from a host that `pgcm init` or `pgcm join` has set up. */
+  readonly secrets?: ClusterSecrets | undefined;
+}
+
+const FORMAT = 1;
+
+const kit = z.object({
+  repository: repositoryRecord.schema,
+  policy: backupPolicy,
+  secrets: clusterSecrets.optional(),
+});
+
+export const kitText = (value: Kit): string =>
+  `${JSON.stringify({ pgcm_recovery_kit: FORMAT, ...z.encode(kit, value) }, undefined, 2)}\n`;
+
+/** @throws PgcmError `usage`. The message quotes nothing, because the file has secrets. */
+export async function readKit(path: string): Promise<Kit> {
+  const text = await readUserText(path, { limit: SMALL_FILE });
+  let json: unknown;
+  try {
+    json = JSON.parse(text);
+  } catch {
+    throw new PgcmError(
+      'usage',
+      `${path} is not JSON, or is incomplete. It must be the output of: pgcm backup kit`,
+    );
+  }
+  const format = z.object({ pgcm_recovery_kit: z.number() }).safeParse(json).data?.pgcm_recovery_kit;
+  if ((format ?? 0) > FORMAT) throw new PgcmError('usage', `a newer pgcm has written ${path}. Upgrade pgcm`);
+  const { data, error } = kit.safeParse(json);
+  if (data !== undefined) return data;
+  throw new PgcmError(
+    'usage',
+    `${path} has no valid ${error.issues[0]?.path.join('.') ?? ''}. It must be the output of: pgcm backup kit`,
+  );
+}

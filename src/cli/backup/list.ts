@@ -1,0 +1,45 @@
+import { describePolicy, type BackupPolicy } from '../../domain/backup.js';
+import { newsOf } from '../../domain/backup-schedule.js';
+import { backupStanding } from '../../domain/backup-standing.js';
+import type { Coordination } from '../../domain/coordination.js';
+import { oneLine } from '../../domain/one-line.js';
+import { backupState, verifyState } from '../../etcd/stores/backup-records.js';
+import { localTime } from '../operations/time.js';
+import { columns } from '../text/format.js';
+
+const time = (iso: string): string => localTime(new Date(iso));
+
+export const sizeText = (bytes: number): string =>
+  bytes < 1_024 ** 3 ? `${Math.ceil(bytes / 1_024 ** 2)} MB` : `${(bytes / 1_024 ** 3).toFixed(1)} GB`;
+
+export function listJson(known: Coordination): string {
+  const { state, verified } = newsOf(known);
+  return `{"state":${state ? backupState.serialise(state) : 'null'},"verified":${verified ? verifyState.serialise(verified) : 'null'}}\n`;
+}
+
+export function listText(known: Coordination, policy: BackupPolicy, now: number): string {
+  const { state, verified } = newsOf(known);
+  const backups = state?.backups ?? [];
+  const [first, last] = [backups[0], backups.at(-1)];
+  const rows = backups.map(({ label, isFull, endedAt, size, storedSize }) => [
+    ...[label, isFull ? 'full' : 'differential', time(endedAt), sizeText(size), sizeText(storedSize)],
+  ]);
+  const end = [last?.endedAt ?? '', state?.archivedAt ?? ''].sort().at(-1) ?? '';
+  const good = verified?.lastGood;
+  const lines = [
+    `Backups: ${describePolicy(policy)}`,
+    '',
+    ...(first === undefined
+      ? ['There is no backup yet.']
+      : [
+          ...columns(['BACKUP', 'TYPE', 'ENDED', 'DATA', 'STORED'], rows),
+          '',
+          `You can restore to any time from ${time(first.endedAt)} to ${time(end)}.`,
+        ]),
+    good === undefined
+      ? 'No restore has been verified yet.'
+      : `The last verified restore was at ${time(good.at)} on ${good.member}. It took ${Math.ceil(good.elapsed / 1_000)} s.`,
+    ...backupStanding(known, now).wrong.map((text) => `Problem: ${oneLine(text)}`),
+  ];
+  return `${lines.join('\n')}\n`;
+}

@@ -1,0 +1,97 @@
+import { randomBytes } from 'node:crypto';
+import { env } from 'node:process';
+import type { ConfigOf } from '../../config/options.js';
+import { quote } from '../../domain/address.js';
+import type { Repository } from '../../domain/backup.js';
+import { PgcmError } from '../../domain/errors.js';
+import { readUserText, SMALL_FILE } from '../../util/user-file.js';
+
+type Config = ConfigOf<'backup'>;
+
+const wrong = (why: string): PgcmError => new PgcmError('usage', why);
+
+const read = (path: string): Promise<string> => readUserText(path, { limit: SMALL_FILE });
+
+/**
+ * The repository that `pgcm backup setup LOCATION` describes. Secrets come from files and variables, never from flags.
+ * @param before the repository at the same location. Its passphrase stays, unless the command names another.
+ * @throws PgcmError `usage`
+ */
+export async function repositoryOf(
+  location: string,
+  config: Config,
+  before: Repository | undefined,
+): Promise<Repository> {
+  const place = location.startsWith('s3://')
+    ? await bucketOptions(location, config)
+    : folderOptions(location);
+  const file = config['passphrase-file'];
+  const given = file === '' ? undefined : (await read(file)).trim();
+  if (given === '') throw wrong(`${file} is empty`);
+  const passphrase =
+    given ?? before?.options['cipher-pass'] ?? (config.encrypt ? randomBytes(32).toString('hex') : undefined);
+  const options = {
+    ...place,
+    ...(passphrase !== undefined && { 'cipher-type': 'aes-256-cbc', 'cipher-pass': passphrase }),
+  };
+  const broken = Object.entries(options).find(
+    ([, value]) => /[\0\n\r]/.test(value) || value !== value.trim(),
+  );
+  if (broken !== undefined)
+    throw wrong(`the value for pgBackRest's repo1-${broken[0]} must be one line, without blanks at its ends`);
+  const authority = config['s3-ca-file'] === '' ? '' : await read(config['s3-ca-file']);
+  return { id: randomBytes(4).toString('hex'), options, authority };
+}
+
+/** Without a slash at the end, which pgBackRest refuses. */
+export const plainLocation = (location: string): string => location.replace(/(?<=[^/])\/+$/, '');
+
+function folderOptions(location: string): Readonly<Record<string, string>> {
+  if (location.startsWith('/')) return { type: 'posix', path: location };
+  throw wrong(
+    `${quote(location)} is no repository. Give the absolute path of a folder that all members share, or s3://BUCKET/PATH`,
+  );
+}
+
+async function bucketOptions(location: string, config: Config): Promise<Readonly<Record<string, string>>> {
+  const [, bucket, path = '/'] = /^s3:\/\/([a-z0-9][a-z0-9._-]*)(\/.*)?$/i.exec(location) ?? [];
+  if (bucket === undefined)
+    throw wrong(`${quote(location)} has no valid bucket. Write it like s3://BUCKET/PATH`);
+  const [region, endpoint] = [config['s3-region'], config['s3-endpoint']];
+  if (endpoint.startsWith('http://'))
+    throw wrong('--s3-endpoint: pgBackRest needs HTTPS. For a private CA, add --s3-ca-file');
+  const [, host, port] =
+    /^(?:https:\/\/)?([\w.-]+)(?::(\d+))?\/?$/.exec(endpoint || `s3.${region}.amazonaws.com`) ?? [];
+  if (host === undefined) throw wrong(`--s3-endpoint: ${quote(endpoint)} is not HOST or HOST:PORT`);
+  const { key, secret } = await credentials(config['s3-credentials-file']);
+  return {
+    type: 's3',
+    path,
+    's3-bucket': bucket,
+    's3-endpoint': host,
+    's3-region': region,
+    's3-uri-style': endpoint === '' ? 'host' : 'path',
+    's3-key': key,
+    's3-key-secret': secret,
+    ...(port !== undefined && { 'storage-port': port }),
+  };
+}
+
+async function credentials(file: string): Promise<{ readonly key: string; readonly secret: string }> {
+  const text = file === '' ? '' : await read(file);
+  const [key, secret] = ['aws_access_key_id', 'aws_secret_access_key'].map((name) => {
+    if (file === '') return env[name.toUpperCase()];
+    const found = [
+      ...text.matchAll(new RegExp(`^[ \\t]*(?:export +)?${name}[ \\t]*=[ \\t]*["']?([^\\s"']+)`, 'gim')),
+    ];
+    if (found.length > 1)
+      throw wrong(`${file} has ${name} more than once. Give a file with only one profile`);
+    return found[0]?.[1];
+  });
+  if (key && secret) return { key, secret };
+  throw wrong(
+    file === ''
+      ? 'the keys for S3 are missing. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --s3-credentials-file'
+      : `${file} must have the lines aws_access_key_id = ... and aws_secret_access_key = ...`,
+  );
+}

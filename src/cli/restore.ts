@@ -1,0 +1,119 @@
+import { createInterface } from 'node:readline/promises';
+import type { Repository } from '../domain/backup.js';
+import { ago } from '../domain/backup-standing.js';
+import { PgcmError } from '../domain/errors.js';
+import { describeTarget, targetText, type Target } from '../domain/restore-target.js';
+import type { Milliseconds } from '../domain/time.js';
+import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
+import { policyOf } from './backup.js';
+import { ask } from './backup/ask.js';
+import { restoreInto } from './backup/into.js';
+import { readKit } from './backup/kit.js';
+import { parseTarget } from './backup/target.js';
+import type { Command, CommandContext } from './context.js';
+import {
+  flagsOf,
+  request,
+  requireOperator,
+  unlessRefused,
+  withCluster,
+  type Opened,
+  type Wish,
+} from './operations/request.js';
+import { localTime } from './operations/time.js';
+
+type Context = CommandContext<'restore'>;
+
+/** A restore goes on without the last WAL if the primary cannot archive it within this time. */
+const FLUSH_LIMIT: Milliseconds = 30_000;
+
+export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
+
+async function restore(context: Context): Promise<number> {
+  const { config } = context;
+  const [kit, modes] = [
+    config['from-backup'],
+    [config.to !== '', config.undo, config.discard].filter(Boolean),
+  ];
+  if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
+    throw new PgcmError(
+      'usage',
+      'usage: pgcm restore --to TIME [--into FOLDER [--from-backup KIT]] | --undo | --discard',
+    );
+  const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
+  if (target !== undefined && kit !== '')
+    return restoreInto(context, (await readKit(kit)).repository, target);
+  await requireOperator(config);
+  let repository: Repository | undefined;
+  const status = await withCluster(context, 'backup', async (opened) => {
+    const policy = policyOf(opened.known.spec);
+    if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
+    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0))
+      await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
+    if (config.into === '') return restoreCluster(context, opened, target);
+    repository = await new EtcdBackupStore(opened.etcd).repository(policy.repository, context.signal);
+    return 0;
+  });
+  return target === undefined || repository === undefined ? status : restoreInto(context, repository, target);
+}
+
+function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {
+  const when =
+    target.kind === 'time'
+      ? `${localTime(target.time)} (${ago(Date.now() - target.time.getTime())})`
+      : describeTarget(target);
+  const loss = `The whole cluster goes back to ${when}. All databases lose every commit after that, including those made during the restore.
+The present data is kept until you run: pgcm restore --discard`;
+  const wish = {
+    kind: 'restore',
+    summary: `restore to ${describeTarget(target)}`,
+    target: targetText(target),
+    flags: [],
+  };
+  return confirmed(context, opened, wish, loss);
+}
+
+function undo(context: Context, opened: Opened): Promise<number> {
+  const { restored } = opened.known.spec ?? {};
+  if (restored === undefined)
+    throw new PgcmError('refused', 'there is no restore to undo, or its old data was discarded');
+  const loss = `The cluster returns to the data that it had before the restore at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
+The present data is kept until you run: pgcm restore --discard`;
+  return confirmed(
+    context,
+    opened,
+    { kind: 'restore', summary: 'restore --undo', target: `undo:${restored.id}`, flags: ['undo'] },
+    loss,
+  );
+}
+
+function discard(context: Context, opened: Opened): Promise<number> {
+  const loss =
+    'The data from before each restore is deleted. Afterwards, pgcm restore --undo is not possible.';
+  return confirmed(
+    context,
+    opened,
+    { kind: 'restore', summary: 'restore --discard', flags: ['discard'] },
+    loss,
+  );
+}
+
+/** A dry run comes first, so that nobody confirms what cannot work. */
+async function confirmed(context: Context, opened: Opened, given: Wish, loss: string): Promise<number> {
+  const { config, flags, stderr, signal } = context;
+  const wish = { ...given, flags: [...(given.flags ?? []), ...flagsOf(config, 'force')] };
+  (config.json ? stderr : context.stdout).write(`${loss}\n`);
+  // In a configuration file, this option would confirm every future restore.
+  if (config['dry-run'] || (config.yes && flags?.has('yes') === true)) return request(context, opened, wish);
+  const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish);
+  if (status !== 0) return status;
+  if (!process.stdin.isTTY)
+    throw new PgcmError(
+      'refused',
+      'nothing is changed, because there is no terminal to confirm in. Add --yes',
+    );
+  const terminal = createInterface({ input: process.stdin, output: process.stderr, terminal: false });
+  const answer = await terminal.question('Type "yes" to go on: ', { signal }).finally(() => terminal.close());
+  if (answer.trim() !== 'yes') throw new PgcmError('refused', 'nothing is changed');
+  return request(context, opened, wish);
+}

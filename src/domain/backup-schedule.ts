@@ -1,0 +1,103 @@
+import type {
+  Attempt,
+  Backup,
+  BackupNews,
+  BackupPolicy,
+  BackupRequest,
+  BackupState,
+  VerifyState,
+} from './backup.js';
+import type { Coordination } from './coordination.js';
+import { running } from './operation.js';
+import { memberIn } from './spec.js';
+import type { Milliseconds } from './time.js';
+
+/**
+ * When backups and verifications are due. The answers follow from what the repository has. So a new primary repeats a
+ * backup that a failover has interrupted, and does not repeat a complete one.
+ */
+
+/** The wait after a failure, unless the schedule is tighter. */
+const RETRY_AFTER: Milliseconds = 10 * 60_000;
+
+/** The news about the repository that the spec names. */
+export function newsOf({ spec, backups }: Pick<Coordination, 'spec' | 'backups'>): BackupNews {
+  const isCurrent = (one: BackupState | VerifyState | undefined): boolean =>
+    one !== undefined && one.repository === spec?.backup?.repository;
+  const { state, verified, requests = [] } = backups ?? {};
+  return {
+    requests,
+    state: isCurrent(state) ? state : undefined,
+    verified: isCurrent(verified) ? verified : undefined,
+  };
+}
+
+export function openRequest(
+  { requests }: BackupNews,
+  kind: BackupRequest['kind'],
+  answered: string | undefined,
+): BackupRequest | undefined {
+  return requests.find((one) => one.kind === kind && one.id !== answered);
+}
+
+/** The last time at which a backup was due. */
+export const lastSlot = ({ every, offset }: BackupPolicy, now: number): number =>
+  Math.floor((now - offset) / every) * every + offset;
+
+export function dueBackup(
+  policy: BackupPolicy,
+  backups: readonly Backup[],
+  now: number,
+): 'full' | 'differential' | undefined {
+  // pgBackRest rounds its times down to seconds.
+  const began = (backup: Backup | undefined): number =>
+    backup ? Date.parse(backup.startedAt) + 999 : -Infinity;
+  const full = began(backups.findLast(({ isFull }) => isFull));
+  if (full === -Infinity || full < Date.parse(policy.fullAfter ?? '')) return 'full';
+  const slot = lastSlot(policy, now);
+  if (began(backups.at(-1)) >= slot) return undefined;
+  return slot - full >= policy.fullEvery - policy.every ? 'full' : 'differential';
+}
+
+export function isVerifyDue(
+  { verifyEvery }: BackupPolicy,
+  { state, verified }: BackupNews,
+  now: number,
+): boolean {
+  if (verifyEvery === 0 || (state?.backups.length ?? 0) === 0) return false;
+  if (verified === undefined) return true;
+  // A restore is heavy, so a failed one waits for the next backup, which may be better.
+  const since = Date.parse(verified.last.at);
+  const hasNewer = Date.parse(state?.backups.at(-1)?.endedAt ?? '') > since;
+  return now - since >= verifyEvery || (verified.last.problem !== '' && hasNewer);
+}
+
+export function hasJustFailed({ every }: BackupPolicy, last: Attempt | undefined, now: number): boolean {
+  return (
+    last !== undefined && last.problem !== '' && now - Date.parse(last.at) < Math.min(RETRY_AFTER, every)
+  );
+}
+
+/** A standby if there is one, so that the primary has no extra load. */
+export function verifier({ reports, spec }: Coordination, primary: string): string {
+  const standbys = reports.filter(
+    ({ name, state }) => state === 'standby' && !memberIn(spec, name).maintenance,
+  );
+  return (
+    standbys
+      .map(({ name }) => name)
+      .sort()
+      .at(-1) ?? primary
+  );
+}
+
+/** These operations stop no server, so a backup can go on beside them. */
+const HARMLESS: readonly string[] = ['configure', 'reload'];
+
+/** Whether backups and verifications must make way. */
+export function mustYield({ moves, operations, maintenance }: Coordination): boolean {
+  const operation = running(operations);
+  const isBusy =
+    operation !== undefined && !HARMLESS.includes(operation.kind) && !operation.flags.includes('dry-run');
+  return maintenance || isBusy || moves.length > 0;
+}

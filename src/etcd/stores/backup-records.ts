@@ -1,0 +1,111 @@
+import { z } from 'zod';
+import { jobKinds, requestKinds } from '../../domain/backup.js';
+import type { BackupRequest, BackupState, Repository, VerifyState } from '../../domain/backup.js';
+import { choice, count, date, duration, flag, id, list, object, openChoice, text } from './json-record.js';
+import { StoredRecord } from './stored-record.js';
+
+const line = (description: string): z.ZodString =>
+  z
+    .string()
+    .regex(/^[^\0\n\r]{0,1000}$/)
+    .meta({ description });
+
+/** A longer list loses entries from its middle. */
+export const MOST_BACKUPS = 100;
+
+export const backupPolicy = object({
+  repository: id('The id of the repository.'),
+  location: line('The folder, or s3://BUCKET/PATH.'),
+  is_on: flag('False after `pgcm backup off`.'),
+  every_ms: duration('The time between two backups.').min(1_000),
+  offset_ms: duration('The time of a backup after midnight, UTC.'),
+  full_every_ms: duration('The time between two full backups.'),
+  verify_every_ms: duration('The time between two verifications. 0 means never.'),
+  keep: z
+    .string()
+    .regex(/^[1-9]\d{0,4}d?$/)
+    .meta({ description: 'A number of full backups, or of days, such as 14d.' }),
+  scratch: line('The folder for verifications. Empty means beside the data directory.'),
+  full_after: date(
+    'A full backup is due until one has begun after this time. Omitted until the cluster is restored.',
+  ).optional(),
+});
+
+export const restored = object({
+  id: id('The id of the operation.'),
+  at: date('When the data was replaced.'),
+  keeper: text(63, 'The primary before the restore, which keeps its data.'),
+  before: count('The highest timeline before the restore.'),
+});
+
+export const job = object({
+  kind: openChoice(jobKinds, 'What the member is doing.'),
+  step: text(64, 'The current step.'),
+  percent: count('The progress of this step.'),
+});
+
+export const repositoryRecord = new StoredRecord<Repository>(
+  'repository',
+  100_000,
+  object({
+    id: id('The id of the repository.'),
+    options: z
+      .record(z.string().regex(/^[a-z0-9-]+$/), line(''))
+      .meta({ description: "pgBackRest's options, without `repo1-`. They include secrets." }),
+    authority: text(90_000, "The certificate of the storage's CA. Empty for the system's CAs."),
+  }),
+);
+
+const attempt = object({
+  request: text(128, 'The id of the last request that was answered, if any.'),
+  member: text(63, 'Where it ran.'),
+  at: date('When it ended.'),
+  elapsed_ms: duration('How long it took.'),
+  label: text(64, "pgBackRest's label of the backup. Empty after a failure."),
+  problem: text(1_000, 'Why it failed. Otherwise empty.'),
+});
+
+export const backupState = new StoredRecord<BackupState>(
+  'state of the backups',
+  50_000,
+  object({
+    repository: id('The id of the repository.'),
+    backups: list(
+      object({
+        label: text(64, "pgBackRest's label."),
+        is_full: flag('False for a differential backup.'),
+        started_at: date('When it began.'),
+        ended_at: date('When it ended. A restore can go to any later time.'),
+        size_bytes: count('The size of the database.'),
+        stored_size_bytes: count('What this backup adds to the repository.'),
+      }),
+      MOST_BACKUPS,
+      'The oldest comes first.',
+    ),
+    archived_at: date('When the primary last archived WAL. Omitted if not known.').optional(),
+    problem: text(1_000, 'Why the repository cannot be used, or will soon be full. Otherwise empty.'),
+    last: attempt.optional().meta({ description: 'The last attempt at a backup. Omitted at first.' }),
+    flushed: text(128, 'The id of the last request of the kind `archive` that was carried out.'),
+  }),
+);
+
+export const verifyState = new StoredRecord<VerifyState>(
+  'state of the verifications',
+  10_000,
+  object({
+    repository: id('The id of the repository.'),
+    last: attempt.meta({ description: 'The last verification.' }),
+    last_good: attempt.optional().meta({ description: 'The last one that passed. Omitted if none has.' }),
+  }),
+);
+
+export const backupRequest = new StoredRecord<BackupRequest>(
+  'request for a backup',
+  1_000,
+  object({
+    kind: choice(requestKinds, 'With `archive`, the primary archives all of its WAL at once.'),
+    id: id('The id of the request.'),
+    by: text(200, 'Who asked for it, as USER@HOST.'),
+    is_full: flag('Whether the backup must be a full one.'),
+  }),
+);

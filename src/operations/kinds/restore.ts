@@ -1,0 +1,133 @@
+import type { Milliseconds } from '../../domain/time.js';
+import {
+  answerOf,
+  answers,
+  end,
+  has,
+  named,
+  orders,
+  present,
+  problems,
+  refuseAbsent,
+  reportOf,
+} from '../planning.js';
+import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
+
+const STOP_LIMIT: Milliseconds = 5 * 60_000;
+const START_LIMIT: Milliseconds = 15 * 60_000;
+
+/**
+ * `pgcm restore`: one member builds the restored data while the cluster still serves. Then all members stop, that member
+ * swaps its data, and the others repair themselves as they would after any failover.
+ */
+export const restore: Planner = {
+  begin(world) {
+    const { spec, members, primary, entitled } = world;
+    if (has(world, 'discard')) return discard(world);
+    const resting = spec.members.find(({ maintenance, name }) => maintenance && members.includes(name))?.name;
+    if (resting !== undefined)
+      return end(
+        'refused',
+        `${resting} is in maintenance. To end that, run: pgcm maintenance off ${resting}`,
+      );
+    const refusal = refuseAbsent(world, members);
+    if (refusal !== undefined) return refusal;
+    const wanted = has(world, 'undo')
+      ? [spec.restored?.keeper ?? '']
+      : [primary, world.lastPrimary, ...entitled, ...members];
+    const to = wanted.find((name) => present(world).includes(name));
+    if (to === undefined) return end('refused', `pgcm supervise is down on ${named(wanted.filter(Boolean))}`);
+    const text =
+      has(world, 'undo') || has(world, 'dry-run')
+        ? ''
+        : `restoring on ${to}, beside its present data. Clients notice nothing yet`;
+    return step('prepare', text, { to, orders: orders(world, 'prepare', [to]) });
+  },
+
+  prepare(world) {
+    const { to } = world.operation;
+    // A restore may take days, and begins again when its host returns. So only `pgcm cancel` ends this wait.
+    if (answerOf(world, to) === undefined) return wait(`${to} has restored the data`);
+    if (problems(world) !== '') return end('refused', problems(world));
+    if (has(world, 'dry-run'))
+      return end(
+        'done',
+        `${to} would become the primary, with that data. All clients would be disconnected for a moment`,
+      );
+    return step('halt', 'stopping all members. Clients are disconnected', {
+      orders: orders(world, 'halt', world.members),
+    });
+  },
+
+  halt(world) {
+    const { operation, spec, lastPrimary, highest, now } = world;
+    const stopped = answers(world).map(({ member }) => member);
+    const busy = world.members.filter(
+      (name) => !stopped.includes(name) && (reportOf(world, name) !== undefined || name === operation.to),
+    );
+    if (busy.length > 0) {
+      return world.waited < STOP_LIMIT
+        ? wait(`${named(busy)} has stopped`)
+        : end('undone', `${named(busy)} did not stop. The cluster continues with its present data`);
+    }
+    const others = operation.orders.filter(({ member }) => member !== operation.to);
+    const restored = { id: operation.id, at: now, keeper: lastPrimary, before: highest };
+    const change = { orders: [...others, ...orders(world, 'swap', [operation.to])] };
+    return step('swap', `replacing the data of ${operation.to}`, change, {
+      ...spec,
+      restored,
+      backup: spec.backup && { ...spec.backup, fullAfter: now },
+      revision: spec.revision + 1,
+    });
+  },
+
+  swap(world) {
+    const { to } = world.operation;
+    if (answerOf(world, to) === undefined) return wait(`${to} has replaced its data`);
+    return problems(world) === ''
+      ? step('start', '')
+      : end('stopped', `${problems(world)}. See: pgcm status`);
+  },
+
+  start(world) {
+    if (world.primary === '') return waitAtMost(world, START_LIMIT, `${world.operation.to} is the primary`);
+    return step('follow', `${world.primary} is the primary, and clients can work again`);
+  },
+
+  follow(world) {
+    const { primary, spec } = world;
+    const behind = present(world).filter(
+      (name) =>
+        name !== primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
+    );
+    if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
+    if (behind.length > 0) return wait(`${named(behind)} streams`);
+    const kept = `${spec.restored?.keeper ?? ''} keeps the data from before. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
+    return end('done', `all members have the restored data, and a new backup begins. ${kept}`);
+  },
+
+  discard(world) {
+    const { spec } = world;
+    if (answers(world).length < world.operation.orders.length)
+      return waitAtMost(world, START_LIMIT, 'the old data is deleted');
+    if (problems(world) !== '') return end('stopped', problems(world));
+    const { restored: _discarded, ...rest } = spec;
+    return end('done', 'the data from before the restore is deleted', {
+      ...rest,
+      revision: spec.revision + 1,
+    });
+  },
+};
+
+function discard(world: World): Next {
+  const refusal = refuseAbsent(world, world.members);
+  if (refusal !== undefined) return refusal;
+  if (world.primary === '')
+    return end(
+      'refused',
+      'the cluster has no primary, so the old data may still be needed. See: pgcm status',
+    );
+  if (has(world, 'dry-run'))
+    return end('done', 'pgcm would delete the data from before each restore, on all members');
+  return step('discard', '', { orders: orders(world, 'discard', present(world)) });
+}

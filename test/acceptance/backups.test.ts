@@ -1,0 +1,144 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import {
+  bootReadmeHosts,
+  createCluster,
+  tokensIn,
+  type ReadmeHost,
+} from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import {
+  databaseHosts,
+  patiently,
+  primaryOf,
+  sql,
+  switchOver,
+  untilWell,
+  Writers,
+} from './installed-cluster.js';
+import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
+
+export const onlyInFullRun = 'it backs up installed hosts to an S3 server, and destroys them';
+
+const ROWS = `select string_agg(id::text, ' ' order by id) from marks`;
+const patient = { timeoutMs: 600_000 };
+
+describe('backups of installed hosts in S3', () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  let rows = 0;
+  const marks: { time: string; rows: string }[] = [];
+  before(async () => {
+    hosts = await bootReadmeHosts({ name: 't-backups', isInstalled: true });
+    // These two stay untouched until all others are lost.
+    await hosts.up('new1', '10.0.0.5', 'pg01');
+    await hosts.up('new2', '10.0.0.6', 'pg01');
+    for (const host of ['new1', 'new2']) await hosts.off(host);
+    await createCluster(hosts, () => undefined);
+    await hosts.check('pg01', 'cat >/root/s3.crt', { input: await startS3(hosts) });
+    await sql(hosts, 'app1', 'create table marks (id int primary key)');
+    writers = await Writers.start(hosts, ['app1']);
+  });
+  after(() => hosts.end());
+
+  const pgcm = (words: string, on = 'pg01'): Promise<string> => hosts.check(on, `pgcm ${words}`, patient);
+  const asPostgres = async (host: string, query: string, socket = '/var/run/postgresql'): Promise<string> =>
+    (
+      await hosts.check(host, `cd / && runuser -u postgres -- psql -XAt -h ${socket} app`, { input: query })
+    ).trim();
+
+  async function mark(): Promise<void> {
+    await sql(hosts, 'app1', `insert into marks values (${(rows += 1)})`);
+    marks.push({ rows: await sql(hosts, 'app1', ROWS), time: await sql(hosts, 'app1', 'select now()') });
+    await sql(hosts, 'app1', `insert into marks values (${(rows += 1)})`);
+  }
+
+  it('the setup refuses wrong keys, and keeps the right ones secret', async () => {
+    assert.match(await untilWell(hosts, 'pg01'), /makes no backups/);
+    const setup = (secret: string): string =>
+      `AWS_ACCESS_KEY_ID=${S3_KEYS.id} AWS_SECRET_ACCESS_KEY=${secret} ` +
+      `pgcm backup setup s3://backups/shop --s3-endpoint ${S3_ENDPOINT} --s3-ca-file /root/s3.crt --encrypt`;
+    const refused = await hosts.run('pg01', setup('wrong'), patient);
+    assert.equal(refused.status, 3, refused.stdout + refused.stderr);
+    assert.match(refused.stdout, /403/);
+    await hosts.check('pg01', setup(S3_KEYS.secret), patient);
+    const isVerified = async (): Promise<boolean> =>
+      (await pgcm('backup list', 'app1')).includes('The last verified restore');
+    await eventually(isVerified, { limit: 240_000, every: 2_000 });
+    assert.match(await untilWell(hosts, 'app1'), /last backup: \d+ \w+ ago/);
+    for (const host of [...databaseHosts, 'app1']) {
+      const seen = await hosts.check(
+        host,
+        'journalctl --unit "pgcm*"; cat /var/log/postgresql/*.log; pgcm show-config; pgcm config list --json',
+      );
+      assert.ok(!seen.includes(S3_KEYS.secret), host);
+    }
+    const etcdctl =
+      'etcdctl --endpoints https://10.0.0.1:2379 --cacert /etc/pgcm/tls/ca.crt --cert /etc/pgcm/tls/host.crt --key /etc/pgcm/tls/host.key';
+    assert.match(
+      (await hosts.run('app1', `${etcdctl} get --prefix /pgcm/repositories/`)).stderr,
+      /permission denied/,
+    );
+  });
+
+  it('backups and switchovers cost clients no error', async () => {
+    await mark();
+    const backup = pgcm('backup now --full');
+    await switchOver(hosts, 'pg02');
+    await backup;
+    await mark();
+    await writers.stopAndCheck();
+  });
+
+  it('a restore to a time on each timeline has the rows of that time, after a power loss too', async () => {
+    const lost = await primaryOf(hosts);
+    const other = databaseHosts.find((name) => name !== lost) as ReadmeHost;
+    await hosts.kill(lost);
+    await eventually(async () => (await primaryOf(hosts).catch(() => lost)) !== lost, {
+      limit: 60_000,
+      every: 500,
+    });
+    await mark();
+    for (const [i, { time, rows: expected }] of marks.entries()) {
+      const said = await pgcm(`restore --to '${time}' --into /var/tmp/old${i}`, other);
+      assert.equal(await asPostgres(other, ROWS, `/var/tmp/old${i}`), expected, time);
+      await hosts.check(other, `cd / && ${/^Afterwards: +(.*)$/m.exec(said)?.[1] ?? 'false'}`);
+    }
+    await hosts.start(lost);
+  });
+
+  it('an unreachable repository is reported, and no WAL is dropped', async () => {
+    await untilWell(hosts, 'pg01');
+    await hosts.check('app1', 'systemctl kill --signal STOP s3');
+    await mark();
+    await asPostgres(await primaryOf(hosts), 'select pg_switch_wal()');
+    const warns = async (): Promise<boolean> =>
+      (await hosts.run('pg01', `${patiently} pgcm status`)).stdout.includes('the WAL archive');
+    await eventually(warns, { limit: 90_000, every: 2_000 });
+    await hosts.check('app1', 'systemctl kill --signal CONT s3');
+    await pgcm('backup verify');
+  });
+
+  it('the cluster goes back, and all members stream afterwards', async () => {
+    const { time, rows: expected } = marks[1] ?? assert.fail();
+    await pgcm(`restore --to '${time}' --yes`);
+    await untilWell(hosts, 'app1');
+    for (const host of databaseHosts) assert.equal(await asPostgres(host, ROWS), expected);
+    await mark();
+    await pgcm('backup now');
+  });
+
+  it('when all hosts are gone, the kit gets the data back', async () => {
+    const [kit, expected] = [await pgcm('backup kit'), await sql(hosts, 'app1', ROWS)];
+    for (const host of databaseHosts) await hosts.kill(host);
+    for (const host of ['new1', 'new2']) await hosts.start(host);
+    await hosts.check('new1', 'cat >pgcm-kit.json', { input: kit });
+    const { database } = tokensIn(await pgcm('init --from-backup pgcm-kit.json --force', 'new1'));
+    await pgcm(`join 10.0.0.5 --token ${database}`, 'new2');
+    assert.equal(await asPostgres('new2', ROWS), expected);
+    assert.equal(await sql(hosts, 'new1' as ReadmeHost, ROWS), expected);
+    await pgcm('backup now', 'new1');
+    await pgcm('backup verify', 'new1');
+  });
+});

@@ -1,16 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { decisions } from '../../src/member/control/decide.js';
-import type { Finding } from './explorer.js';
 import { exploreHandover, handoverRules, type Handover, type HandoverRule } from './handover.js';
-
-function told(finding: Finding<Handover>): string {
-  if (finding.kind === 'nothing') return 'nothing';
-  return [
-    ...finding.story.steps.map(({ what }) => what),
-    finding.kind === 'stuck' ? 'stuck' : finding.why,
-  ].join('\n');
-}
+import { told } from './told.js';
 
 test('a planned switchover loses no commit, needs no repair unless it is forced, and never leaves clients paused', () => {
   const { finding, complete, states } = exploreHandover();

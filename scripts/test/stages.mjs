@@ -151,7 +151,7 @@ async function testsOnNewestPostgresql({ pattern, ...options }) {
   return withProgram('postgresql', newestPostgresql, () =>
     planTestFiles('contract', {
       ...options,
-      pattern: /^server-(create|run|rewind|promote)\./,
+      pattern: /^(server-(create|run|rewind|promote)|failover-slots)\./,
       environment: { PGCM_POSTGRESQL: newestPostgresql },
     }),
   );

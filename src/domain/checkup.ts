@@ -127,6 +127,8 @@ export interface Slot {
   readonly active: boolean;
   /** Whether PostgreSQL keeps this slot in step with the slot of the primary (PostgreSQL 17 and later). */
   readonly synced: boolean;
+  /** Whether this is a failover slot that pgcm makes the standbys copy. */
+  readonly copied: boolean;
   /** For how many transactions the slot has held back VACUUM. */
   readonly xminAge: number;
   /** Bytes of WAL that the slot keeps. */

@@ -18,3 +18,9 @@ export const CLOSED_GATE = 'pgcm_barrier';
 export function gateFor(names: string): string {
   return isBarrier(names) ? CLOSED_GATE : standbysIn(names).map(slotOf).join(',');
 }
+
+/**
+ * A setting of pgcm's own. On the primary, `on` says that the gate is in effect, so the standbys may copy the failover
+ * slots. On a standby, it says that the standby does so.
+ */
+export const COPYING = 'pgcm.copy_slots';

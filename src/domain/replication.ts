@@ -83,9 +83,14 @@ export interface ReplicationSession {
   look(signal: AbortSignal): Promise<ReplicationSnapshot>;
   /**
    * Changes synchronous_standby_names. Waits until this session sees the new value. Other processes of PostgreSQL may
-   * pick it up slightly later.
+   * pick it up slightly later. If there are failover slots, their gate changes too (see failover-slots.ts).
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;
+  /**
+   * Sets the gate when the first failover slot appears, then lets the standbys copy the slots, and later corrects the
+   * gate if it differs. Call this regularly, but only while `names` is in use and matches the entitlement record.
+   */
+  keepGate(names: string, signal: AbortSignal): Promise<void>;
   /** Returns those of `pids` whose backends are waiting for synchronous replication. */
   waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>>;
   /**

@@ -41,7 +41,7 @@ const server = object({
   archive: queue,
   slots: many(
     object({
-      ...{ name: text, logical: flag, active: flag, synced: flag },
+      ...{ name: text, logical: flag, active: flag, synced: flag, copied: flag },
       ...{ xmin_age: integer, retained_bytes: integer, oversized: flag },
     }),
   ),

@@ -94,6 +94,7 @@ const settling: Readonly<Record<string, Milliseconds>> = {
   lag: 5_000,
   'replay-lag': 5_000,
   unfit: 5_000,
+  'slot-not-ready': 20_000,
 };
 
 /** The primary ends the walsender of a dead host by itself, within this time. */

@@ -98,7 +98,14 @@ describe('the failover API', () => {
           settings: [{ name: 'work_mem', value: '8MB' }],
           replays: [{ name: 'pg02', address: '10.0.0.2', backlog: 2 ** 40, delay: 7 }],
           slots: [
-            slotWith('capture', { logical: true, synced: true, xminAge: 5, retained: 6, oversized: true }),
+            slotWith('capture', {
+              logical: true,
+              synced: true,
+              copied: true,
+              xminAge: 5,
+              retained: 6,
+              oversized: true,
+            }),
           ],
           archive: { files: 1, age: 2, error: 'failed' },
           ...{ uncompared: ['a'], weakCommits: ['b'], denied: ['c'], commitsWait: 'd' },

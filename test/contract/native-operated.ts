@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { NativeCluster } from './native-cluster.js';
 import { NativeMember } from './native-member.js';
 import { startPgBouncer } from './pgbouncer-server.js';
@@ -8,8 +10,11 @@ export interface OperatedCluster {
   remove(): Promise<void>;
 }
 
-/** Three members with all that a switchover needs: each has a PgBouncer to pause, and knows the others. */
-export async function operatedCluster(): Promise<OperatedCluster> {
+/**
+ * Three members with all that a switchover needs: each has a PgBouncer to pause, and knows the others.
+ * @param lines are added to postgresql.conf
+ */
+export async function operatedCluster(lines = ''): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
   const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
   for (const [number, { folder, port }] of bouncers.entries()) {
@@ -22,6 +27,7 @@ export async function operatedCluster(): Promise<OperatedCluster> {
     cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${number + 1}`);
   }
   assert.equal((await cluster.member('pg01').pgcm('create')).status, 0);
+  appendFileSync(join(cluster.member('pg01').data, 'postgresql.conf'), lines);
   for (const member of cluster.members) member.start();
   await cluster.isComplete();
   const remove = async (): Promise<void> => {

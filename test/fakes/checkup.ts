@@ -28,6 +28,7 @@ export function slotWith(name: string, parts: Partial<Slot> = {}): Slot {
     logical: false,
     active: false,
     synced: false,
+    copied: false,
     xminAge: 0,
     retained: 0,
     oversized: false,

@@ -184,6 +184,11 @@ export class FakeSession implements ReplicationSession {
     });
   }
 
+  /** The fake has no failover slots. */
+  keepGate(): Promise<void> {
+    return Promise.resolve();
+  }
+
   waiting(pids: readonly number[]): Promise<ReadonlySet<number>> {
     return this.#alive(() => new Set(this.#primary.acknowledges ? [] : pids));
   }

@@ -21,7 +21,8 @@ describe('if one rule for consumers is missing, the model finds a problem', () =
     release: /stuck$/,
   };
   for (const [rule, expected] of Object.entries(leads) as [ConsumerRule, RegExp][]) {
-    test(`${rule}: ${consumerRules[rule]}`, () => assert.match(told(exploreConsumers(rule).finding), expected));
+    test(`${rule}: ${consumerRules[rule]}`, () =>
+      assert.match(told(exploreConsumers(rule).finding), expected));
   }
 });
 

@@ -66,6 +66,7 @@ const replay = (name: string, megabytes: number, delay: number): Change =>
 const disk = (name: string, free: number, size = 10_000): Change =>
   on(name, {}, { disks: [{ holds: 'wal', path: '/wal', free: free * MEGABYTE, size: size * MEGABYTE }] });
 const capture = slotWith('capture', { logical: true });
+const copied = { ...capture, copied: true };
 
 async function judge(change: Change): Promise<Record<'status' | 'switchover', readonly Finding[]>> {
   const { facts: plain, options } = await healthyFacts();
@@ -349,6 +350,22 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'notice',
   ],
   [
+    'a failover slot without a copy on the target',
+    all(on('pg01', { slots: [copied] }), on('pg03', { slots: [{ ...copied, synced: true }] })),
+    'slot-not-ready',
+    /^pg02: this standby has no usable copy .*: capture /,
+    'notice',
+    'overridable',
+  ],
+  [
+    'a failover slot without a copy on another standby',
+    all(on('pg01', { slots: [copied] }), on('pg02', { slots: [{ ...copied, synced: true }] })),
+    'slot-not-ready',
+    /^pg03: this standby has no usable copy .*: capture /,
+    'notice',
+    undefined,
+  ],
+  [
     'a logical slot with a stale copy on the target',
     all(on('pg01', { slots: [capture] }), on('pg02', { slots: [capture] })),
     'logical-slots',
@@ -404,6 +421,10 @@ describe('the findings from the checkups of the members', () => {
     [
       'a synchronized logical slot',
       all(on('pg01', { slots: [capture] }), on('pg02', { slots: [{ ...capture, synced: true }] })),
+    ],
+    [
+      'a failover slot with a copy on each standby',
+      all(...names.map((name) => on(name, { slots: [{ ...copied, synced: name !== 'pg01' }] }))),
     ],
     [
       'a setting that pgcm overrides for a while',

@@ -16,6 +16,7 @@ import {
   withoutOwnRules,
   withOwnRules,
 } from '../../src/setup/takeover/own-lines.js';
+import { settingsIn } from '../../src/postgres/server/settings.js';
 import { withoutOwnSettings } from '../../src/setup/takeover/own-settings.js';
 import { sampleView } from '../../src/templates/template-names.js';
 import { editable } from '../../src/util/editable-text.js';
@@ -75,6 +76,14 @@ ${own}# Added by pgcm: clients of PgBouncer on all hosts.\n${own}`;
       "# top\nFSYNC = 'on'\nwal_sender_timeout = '3s'\nmax_slot_wal_keep_size = '+900MB'\nwork_mem = 1";
     const restored = withoutOwnSettings(text, now, { fsync: 'off', wal_sender_timeout: '1min' });
     assert.equal(restored, "# top\nwal_sender_timeout = '3s'\nwork_mem = 1\nfsync = 'off'\n");
+  });
+
+  it("for failover slots are removed, so that no consumer waits for a standby; the site's own stay", () => {
+    const site = "hot_standby_feedback = 'on'\n";
+    const gate = "synchronized_standby_slots = 'pg02'\n";
+    const restored = (text: string): string => withoutOwnSettings(text, settingsIn(text), {});
+    assert.equal(restored(`${site}${gate}sync_replication_slots = 'oN'\npgcm.copy_slots = 'on'\n`), site);
+    assert.equal(restored(site + gate), site + gate);
   });
 });
 

@@ -13,7 +13,7 @@ import {
   oldBouncerFindings,
 } from './endpoints.js';
 import { forbids, notice } from './finding.js';
-import { lostBackupFindings, lostSlotFindings } from './losses.js';
+import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './losses.js';
 import {
   alarmFindings,
   commitFindings,
@@ -150,6 +150,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...fullEndpointFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
+    ...unreadySlotFindings(facts),
   ];
 }
 

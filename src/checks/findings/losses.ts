@@ -1,33 +1,63 @@
-import type { UnloggedTables } from '../../domain/checkup.js';
+import type { Slot, UnloggedTables } from '../../domain/checkup.js';
 import type { Finding } from '../../domain/switchover.js';
 import type { Answer } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
-import { notice } from './finding.js';
+import { notice, overridable } from './finding.js';
 
-/** Notices about what PostgreSQL does not replicate, and what a switchover therefore loses. */
+/** Findings about what PostgreSQL does not replicate, and what a switchover therefore loses. */
 
 const MOST_NAMES = 10;
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
+  const lost = slotsMissingOn(facts, target);
+  const wayOut =
+    'let the consumers read all changes first; afterwards, create the slots again with pg_create_logical_replication_slot. To keep a slot, see docs/logical-replication.md';
+  return [
+    ...inParts(lost.filter(({ copied }) => !copied)).map((names) => {
+      const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
+      return notice('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
+    }),
+    ...notReady(lost, target, overridable),
+  ];
+}
+
+/** For `pgcm status`. A missing copy never stands in the way of a failover. */
+export function unreadySlotFindings(facts: Facts): readonly Finding[] {
+  return facts.nodes
+    .filter((node) => node !== primaryNode(facts) && checkupOf(node)?.server !== undefined)
+    .flatMap(({ name }) => notReady(slotsMissingOn(facts, name), name, notice));
+}
+
+function notReady(missing: readonly Slot[], member: string, make: typeof notice): readonly Finding[] {
+  const wayOut =
+    'a copy is ready soon after its consumer has confirmed new changes; if this lasts, see "A copy is not ready" in docs/logical-replication.md';
+  return inParts(missing.filter(({ copied }) => copied)).map((names) => {
+    const text = `this standby has no usable copy of these failover slots, so its promotion would lose them: ${names}`;
+    return make('slot-not-ready', member, text, wayOut);
+  });
+}
+
+/** The primary's logical slots of which this member has no usable copy. */
+function slotsMissingOn(facts: Facts, member: string): readonly Slot[] {
   const primary = primaryNode(facts);
   const checkup = primary && checkupOf(primary);
-  if (primary === undefined || checkup?.server === undefined) return [];
-  const node = facts.nodes.find(({ name }) => name === target);
-  // Another cluster manager may keep copies of slots up to date. pgcm does not: for it, an unsynced slot on a standby
-  // is left over from that member's time as the primary.
+  if (checkup?.server === undefined) return [];
+  const node = facts.nodes.find(({ name }) => name === member);
+  // Another cluster manager may keep copies that PostgreSQL does not call synced. If pgcm runs PostgreSQL, such a slot
+  // on a standby is left over from that member's time as the primary.
   const kept =
     (node && checkupOf(node)?.server?.slots.filter(({ synced }) => synced || !checkup.runsPostgres)) ?? [];
-  const lost = checkup.server.slots
-    .filter(({ name, logical }) => logical && !kept.some((copy) => copy.logical && copy.name === name))
-    .map(({ name }) => name);
-  const wayOut =
-    'let the consumers read all changes first; afterwards, create the slots again with pg_create_logical_replication_slot';
-  // A finding has a length limit, and every slot must be named.
-  return Array.from({ length: Math.ceil(lost.length / MOST_NAMES) }, (_, part) => {
-    const names = lost.slice(part * MOST_NAMES, (part + 1) * MOST_NAMES).join(', ');
-    const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
-    return notice('logical-slots', primary.name, text, wayOut);
-  });
+  return checkup.server.slots.filter(
+    ({ name, logical }) => logical && !kept.some((copy) => copy.logical && copy.name === name),
+  );
+}
+
+/** A finding has a length limit, and every slot must be named. */
+function inParts(slots: readonly Slot[]): readonly string[] {
+  const names = slots.map(({ name }) => name);
+  return Array.from({ length: Math.ceil(names.length / MOST_NAMES) }, (_, part) =>
+    names.slice(part * MOST_NAMES, (part + 1) * MOST_NAMES).join(', '),
+  );
 }
 
 /** The shutdown of the primary ends every base backup that is taken from it. */

@@ -2,6 +2,7 @@ import type { ArchiveQueue, Replay, Slot } from '../../domain/checkup.js';
 import { standbysNeededBy, isBarrier } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { IS_COPIED } from '../client/slot-conditions.js';
 
 /** The parts of a checkup that change while PostgreSQL works. The role needs pg_monitor. */
 
@@ -75,7 +76,7 @@ export async function archiveQueue(connection: Connection): Promise<ArchiveQueue
 
 const SLOTS = `
   SELECT slot_name::text, slot_type = 'logical' AS logical, active,
-         to_jsonb(s) ->> 'synced' = 'true' AND wal_status <> 'lost' AS synced,
+         to_jsonb(s) ->> 'synced' = 'true' AND wal_status <> 'lost' AS synced, ${IS_COPIED} AS copied,
          GREATEST(0, age(xmin), age(catalog_xmin)) AS xmin_age, retained::float8,
          retained > pg_size_bytes(current_setting('max_wal_size')) AS oversized
   FROM pg_replication_slots s, GREATEST(0, pg_wal_lsn_diff(
@@ -88,6 +89,7 @@ export async function slots(connection: Connection): Promise<readonly Slot[]> {
     logical: row['logical'] === true,
     active: row['active'] === true,
     synced: row['synced'] === true,
+    copied: row['copied'] === true,
     xminAge: Number(row['xmin_age']),
     retained: Number(row['retained']),
     oversized: row['oversized'] === true,

@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
 import type { ServerCheckup, Setting } from '../../domain/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { IS_COPYING } from '../client/slot-conditions.js';
 import { PAUSED_COMMAND } from '../server/settings.js';
+import { SWITCHES } from '../server/slot-settings.js';
 import type { FileSetting } from './config-errors.js';
 
 /** Settings that name the host, depend on the member's role, or are written by a cluster manager. */
@@ -30,7 +32,8 @@ const HARMLESS_TEXT =
 
 const SETTINGS = `
   SELECT lower(name) AS name, current_setting(name) AS value, vartype, source, boot_val,
-         setting = boot_val AS is_default, current_setting('pgcm.paused_' || name, true) <> '' AS has_note
+         setting = boot_val AS is_default, current_setting('pgcm.paused_' || name, true) <> '' AS has_note,
+         ${IS_COPYING} AS is_copying
   FROM pg_settings WHERE source NOT IN ('default', 'override', 'environment variable') ORDER BY 1`;
 
 /**
@@ -52,7 +55,8 @@ export async function comparableSettings(
     const isHidden = row['source'] !== 'configuration file';
     // pgcm pauses some settings for a while, to protect the WAL archive: see ../server/archive-pauses.ts.
     const isPaused = row['has_note'] === true || textOf(row['value']).startsWith(PAUSED_COMMAND);
-    if (isPaused || (isHidden && inFiles === undefined)) {
+    const isForSlots = row['is_copying'] === true && SWITCHES.includes(name);
+    if (isPaused || isForSlots || (isHidden && inFiles === undefined)) {
       uncompared.push(name);
       continue;
     }

@@ -9,6 +9,7 @@ import { replaceDurably } from './files.js';
 import { brokenLines, unblockReloads } from './ignored-reloads.js';
 import type { ServerOptions } from './options.js';
 import {
+  DATABASE_FOR_SLOTS,
   ENFORCED_SETTINGS,
   followSettings,
   quoteText,
@@ -16,6 +17,7 @@ import {
   setWhileRunning,
   type Settings,
 } from './settings.js';
+import { copySettings, isCopying, OWN_ON } from './slot-settings.js';
 
 /**
  * The highest value that pgcm allows for these settings, in milliseconds, so that PostgreSQL notices a frozen standby or
@@ -42,7 +44,7 @@ export async function keepSettings(
   { isGuarded, log }: { readonly isGuarded: boolean; readonly log: Log },
 ): Promise<void> {
   const { dataDirectory, member } = options;
-  const needed = neededSettings(options, duty);
+  const needed = neededSettings(options, duty, await readSettings(dataDirectory));
   const inUse = await settingsInUse(connection, [...Object.keys(needed), ...WAL_TIMEOUTS, NAMES]);
   // The role may have changed since the caller looked. The barrier of a standby would stop the commits of a primary.
   if (inUse.get(NAMES)?.['recovery'] !== (duty.role === 'standby')) return;
@@ -51,7 +53,8 @@ export async function keepSettings(
   const differing = Object.entries(needed).filter(([name, value]) => {
     const { context, source } = inUse.get(name) ?? {};
     if (context === 'postmaster') return isGuarded && written[name] !== value;
-    return written[name] !== value || (valueOf(name) !== value && source !== 'command line');
+    const shown = value === OWN_ON ? 'on' : value;
+    return written[name] !== value || (valueOf(name) !== shown && source !== 'command line');
   });
   const wrong: Record<string, string> = { ...Object.fromEntries(differing), ...cappedTimeouts(inUse) };
   // Only the replication manager may set a list of standbys. A barrier is always safe, and the manager replaces it.
@@ -75,13 +78,18 @@ export async function capWalTimeouts(connection: Session): Promise<void> {
   if (Object.keys(capped).length > 0) await setWhileRunning(connection, capped);
 }
 
-function neededSettings(options: ServerOptions, duty: Duty): Settings {
+function neededSettings(options: ServerOptions, duty: Duty, written: Settings): Settings {
   if (duty.role === 'primary') return ENFORCED_SETTINGS;
-  return {
+  const needed: Settings = {
     ...ENFORCED_SETTINGS,
     ...(duty.from === undefined ? {} : followSettings(options, duty.from)),
     [NAMES]: barrierAround([]),
   };
+  if (isCopying(written)) return { ...needed, ...copySettings(written) };
+  // Earlier releases named no database. Adding it would interrupt the stream for nothing.
+  const { primary_conninfo: conninfo = '' } = written;
+  const isSame = DATABASE_FOR_SLOTS + conninfo === needed['primary_conninfo'];
+  return isSame ? { ...needed, primary_conninfo: conninfo } : needed;
 }
 
 async function settingsInUse(

@@ -1,11 +1,21 @@
+import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { textOf, withConnection } from '../client/connection.js';
 import type { ServerOptions } from './options.js';
+import { hasLogicalSlots } from './slot-settings.js';
 import { startForPromotion } from './start.js';
 import { stop } from './stop.js';
 import { recoveryProcesses, untilStreamEnds } from './stream-end.js';
+
+/** A standby with a logical slot does not start with hot_standby = off. */
+export async function canLowerLimits({ member, dataDirectory }: ServerOptions, log: Log): Promise<boolean> {
+  if (!(await hasLogicalSlots(dataDirectory))) return true;
+  const text = `${member} keeps the higher limits in its promotion, because it has logical replication slots. See "To lower a limit" in docs/settings.md`;
+  log.warn(events.postgresWarning, {}, text);
+  return false;
+}
 
 /**
  * Restarts a standby for its promotion, with the limits that its files have. A standby that answers queries must run

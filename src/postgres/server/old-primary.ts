@@ -6,11 +6,12 @@ import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
 import { textOf } from '../client/connection.js';
 import { KeptConnection } from '../client/kept-connection.js';
+import { IS_COPIED } from '../client/slot-conditions.js';
 import type { ServerOptions } from './options.js';
 import { askMember } from './primary-wal.js';
 import { findProcess, type DataProcess } from './processes.js';
 import { quoteText } from './settings.js';
-import { stopWithin } from './stop.js';
+import { stopWithin, type Senders } from './stop.js';
 
 /** Writes WAL, but changes no table. A commit without WAL would neither be flushed nor wait for a standby. */
 const MESSAGE = `pg_logical_emit_message(true, 'pgcm', 'switchover')`;
@@ -20,6 +21,8 @@ const CLOSE = { min: 100, max: 1_000 } satisfies Record<string, Milliseconds>;
 
 const MAX_POLL_INTERVAL: Milliseconds = 100;
 
+const NO_SENDERS: Senders = { others: [], copied: [] };
+
 /** The last steps of the local PostgreSQL as the primary. See `OldPrimary`. */
 export class LocalOldPrimary implements OldPrimary {
   readonly #options: ServerOptions;
@@ -27,7 +30,7 @@ export class LocalOldPrimary implements OldPrimary {
   /** `untilReplayed` opens this connection, so that `drain` needs no login while clients wait. */
   readonly #connection: KeptConnection;
   /** The walsenders that did not serve the target at the last `drain`. */
-  #otherSenders: readonly DataProcess[] = [];
+  #senders = NO_SENDERS;
 
   constructor(options: ServerOptions, onStop: () => void) {
     this.#options = options;
@@ -67,19 +70,24 @@ export class LocalOldPrimary implements OldPrimary {
     }
     const [row] = await this.#connection.query(
       `SELECT ${synchronous}, ${MESSAGE},
-              ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others`,
+              ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
+              ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied`,
       signal,
     );
-    const others = z.array(z.number()).parse(row?.['others']);
-    this.#otherSenders = others.flatMap((pid) => findProcess(pid) ?? []);
+    this.#senders = { others: processesIn(row?.['others']), copied: processesIn(row?.['copied']) };
   }
 
   shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
-    const others = this.#otherSenders;
-    this.#otherSenders = [];
+    const senders = this.#senders;
+    this.#senders = NO_SENDERS;
     this.#onStop();
-    return stopWithin(this.#options, limit, others, signal);
+    return stopWithin(this.#options, limit, senders, signal);
   }
+}
+
+function processesIn(value: unknown): readonly DataProcess[] {
+  const pids = z.array(z.number()).parse(value);
+  return pids.flatMap((pid) => findProcess(pid) ?? []);
 }
 
 /** An SQL expression for the process ID of the walsender that serves this member. */

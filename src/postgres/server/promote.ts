@@ -17,7 +17,7 @@ import {
 } from '../client/connection.js';
 import { replaceDurably } from './files.js';
 import { reserveTimelines } from './histories.js';
-import { restartWithOwnLimits } from './lower-limits.js';
+import { canLowerLimits, restartWithOwnLimits } from './lower-limits.js';
 import type { ServerOptions } from './options.js';
 import { isAlive, sendSignal } from './processes.js';
 import { promoteByFile } from './promote-file.js';
@@ -120,7 +120,8 @@ export async function promote(
     return position;
   };
   try {
-    if (lowersLimits !== true) return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+    if (lowersLimits !== true || !(await canLowerLimits(options, log)))
+      return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
     spare?.destroy();
     received = await restartWithOwnLimits(options, (shutdown ?? 0) + SHUTDOWN_MARGIN, log, signal);
   } catch (error) {

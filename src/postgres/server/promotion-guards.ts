@@ -1,4 +1,5 @@
 import { PgcmError } from '../../domain/errors.js';
+import { CLOSED_GATE, GATE } from '../../domain/failover-slots.js';
 import type { Log } from '../../domain/log.js';
 import { LostWal } from '../../domain/server.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
@@ -9,6 +10,7 @@ import { readControlFile } from './control-file.js';
 import { LocalWal } from './local-wal.js';
 import type { ServerOptions } from './options.js';
 import { readSettings } from './settings.js';
+import { isCopying } from './slot-settings.js';
 import { RECOVERY_TARGETS } from './start-settings.js';
 import { readLocalHistory } from './timeline-history.js';
 
@@ -17,11 +19,11 @@ export const HAS_RECOVERY_TARGET = `concat(${RECOVERY_TARGETS.map((name) => `cur
 
 const BEFORE_PROMOTION = `
   SELECT pg_is_in_recovery() AS recovery, ${HAS_RECOVERY_TARGET} AS has_target,
-         current_setting('synchronous_standby_names') AS names`;
+         current_setting('synchronous_standby_names') AS names, current_setting('${GATE}', true) AS gate`;
 
 /**
  * Makes sure that a promotion loses no commit: the replay must not stop at a recovery target, and the new primary must
- * acknowledge nothing until pgcm has confirmed it.
+ * acknowledge nothing, and serve no consumer of a failover slot, until pgcm has confirmed it.
  * @returns false if PostgreSQL is a primary already
  * @throws PgcmError `refused`
  */
@@ -45,6 +47,9 @@ export async function guardPromotion(
   const barrier = barrierAround([]);
   if (row?.['names'] !== barrier || written['synchronous_standby_names'] !== barrier) {
     await applySettings(connection, { synchronous_standby_names: barrier }, log, signal);
+  }
+  if (isCopying(written) && (row?.['gate'] !== CLOSED_GATE || written[GATE] !== CLOSED_GATE)) {
+    await applySettings(connection, { [GATE]: CLOSED_GATE }, log, signal);
   }
   return true;
 }

@@ -10,13 +10,17 @@ import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
 import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
+import { copySettings, isCopying } from './slot-settings.js';
 
 export type Settings = Readonly<Record<string, string>>;
+
+/** Streaming ignores the database, but PostgreSQL needs one to copy slots. `standby-conninfo` can name another. */
+export const DATABASE_FOR_SLOTS = "dbname='postgres' ";
 
 /** The settings that make this standby stream from the member `from`. If `from` is undefined, streaming is off. */
 export function followSettings(options: ServerOptions, from: Upstream | undefined): Settings {
   return {
-    primary_conninfo: from === undefined ? '' : conninfoTo(options, from),
+    primary_conninfo: from === undefined ? '' : DATABASE_FOR_SLOTS + conninfoTo(options, from),
     primary_slot_name: from === undefined ? '' : ownSlot(options),
   };
 }
@@ -47,10 +51,12 @@ export async function makeStandby(
   data: string = options.dataDirectory,
 ): Promise<void> {
   for (const name of ['recovery.signal', 'promote']) await rm(join(data, name), { force: true });
+  const written = await readSettings(data);
   await writeSettings(data, {
     ...followSettings(options, from),
     synchronous_standby_names: barrierAround([]),
     ...ENFORCED_SETTINGS,
+    ...(isCopying(written) ? copySettings(written) : {}),
   });
   // `replaceDurably` also fsyncs the directory, so the files removed above do not come back after a power failure.
   await replaceDurably(join(data, 'standby.signal'), '');

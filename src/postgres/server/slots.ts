@@ -7,6 +7,7 @@ import { withConnection, type Connection } from '../client/connection.js';
 import { makeFolder, replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { askMember } from './primary-wal.js';
+import { keepCopies } from './slot-copies.js';
 import { limitSlots } from './slot-limit.js';
 import { XminRelease } from './slot-xmin.js';
 
@@ -28,6 +29,7 @@ export async function keepSlots(
   const steps = [
     () => createAndDrop(options, slots, signal),
     () => limitSlots(options, signal),
+    () => primary && keepCopies(options, primary, signal),
     () => xmins.update(slots, signal),
     () => primary && followPrimary(options, slots, primary, signal),
   ];

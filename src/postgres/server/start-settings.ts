@@ -5,7 +5,8 @@ import { exec } from '../../util/exec.js';
 import { LIMIT_NAMES, type DataControlFile } from './control-file.js';
 import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
-import type { Settings } from './settings.js';
+import { readSettings, type Settings } from './settings.js';
+import { hasLogicalSlots, isCopying } from './slot-settings.js';
 
 /**
  * A primary ignores these settings, so they often stay in the configuration after a point-in-time restore. A standby
@@ -42,10 +43,16 @@ export async function startSettings(
     ...Object.fromEntries(RECOVERY_TARGETS.map((name) => [name, ''])),
     ...Object.fromEntries(raised.map((name) => [name, String(control?.limits[name])])),
     ...(level === 'minimal' ? { wal_level: 'replica' } : {}),
+    // PostgreSQL would refuse to start, and a copy outlasts its slot on the primary for some seconds.
+    ...(level !== 'logical' && (await hasCopies(options)) ? { wal_level: 'logical' } : {}),
     // Only pgcm may promote a member, and it needs ALTER SYSTEM to let commits continue afterwards.
     ...(version < 16 ? { promote_trigger_file: '' } : {}),
     ...(version >= 17 ? { allow_alter_system: 'on' } : {}),
   };
+}
+
+async function hasCopies({ dataDirectory }: ServerOptions): Promise<boolean> {
+  return isCopying(await readSettings(dataDirectory)) && hasLogicalSlots(dataDirectory);
 }
 
 /** Whether PostgreSQL would accept its configuration files at the next start. */

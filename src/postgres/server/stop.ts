@@ -51,15 +51,23 @@ export async function stop(
 /** After the shutdown checkpoint, the archiver gets this long. pgcm archives the rest after the next start. */
 const ARCHIVER_LIMIT: Milliseconds = 2_000;
 
+/** Walsenders that may be terminated. */
+export interface Senders {
+  /** These get a quarter of the time limit to finish. */
+  readonly others: readonly DataProcess[];
+  /** Their consumers continue on the new primary, so there is no reason to wait for them. */
+  readonly copied: readonly DataProcess[];
+}
+
 /**
  * Stops a primary for a handover. See `OldPrimary.shutDown`.
- * @param senders walsenders that may be terminated. PostgreSQL writes the shutdown checkpoint only after each walsender
- * has sent what it has, so one receiver that does not read would use up the limit.
+ * @param senders PostgreSQL writes the shutdown checkpoint only after each walsender has sent what it has, so one
+ * receiver that does not read would use up the limit.
  */
 export async function stopWithin(
   options: ServerOptions,
   limit: Milliseconds,
-  senders: readonly DataProcess[],
+  senders: Senders,
   signal: AbortSignal,
 ): Promise<boolean> {
   const { dataDirectory, binDir, local } = options;
@@ -67,10 +75,10 @@ export async function stopWithin(
   if (postmaster !== undefined) {
     sendSignal(postmaster.pid, 'SIGINT');
     const end = monotonic() + limit;
-    await untilGone(postmaster, limit / 4, signal);
+    await untilGone(postmaster, limit / 4, signal, () => terminate(senders.copied));
     // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.
     while (isAlive(postmaster) && monotonic() < end) {
-      for (const { pid } of senders.filter(isAlive)) sendSignal(pid, 'SIGTERM');
+      terminate(senders.others);
       await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal);
     }
   }
@@ -81,11 +89,15 @@ export async function stopWithin(
   return isClean;
 }
 
+function terminate(senders: readonly DataProcess[]): void {
+  for (const { pid } of senders.filter(isAlive)) sendSignal(pid, 'SIGTERM');
+}
+
 async function untilGone(
   postmaster: DataProcess,
   limit: Milliseconds,
   signal: AbortSignal,
-  meanwhile: () => Promise<void> = () => Promise.resolve(),
+  meanwhile: () => Promise<void> | void = () => undefined,
 ): Promise<void> {
   let isFirst = true;
   const isGone = async (): Promise<boolean> => {

@@ -116,6 +116,7 @@ export class EntitlementUpdater {
     if (look.names === namesFor(new Set(standbysOf(own.record, self)), this.#isStrict))
       matched.revision = own.revision;
     if (this.#plan(own, look).kind === 'keep') {
+      await this.#session.keepGate(look.names, signal);
       log.recovered();
       return ended;
     }

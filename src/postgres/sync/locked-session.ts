@@ -18,8 +18,10 @@ import {
   type PostgresOptions,
   type Row,
 } from '../client/connection.js';
+import { CAN_COPY } from '../client/slot-conditions.js';
 import { takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
+import { SlotGate } from './slot-gate.js';
 
 /** How long another session of pgcm, or of a superuser, may keep the lock before pgcm terminates that session. */
 const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
@@ -29,7 +31,7 @@ const LOCK_RETRY_INTERVAL: Milliseconds = 50;
 const CHECK_INTERVAL: Milliseconds = 1;
 
 const IDENTITY = `
-  SELECT pg_is_in_recovery() AS in_recovery,
+  SELECT pg_is_in_recovery() AS in_recovery, ${CAN_COPY} AS can_copy,
          (SELECT system_identifier FROM pg_control_system())::text AS system,
          CASE WHEN pg_is_in_recovery() THEN 0
               ELSE ${WRITTEN_TIMELINE}::bigint
@@ -52,6 +54,8 @@ export class LockedSession implements ReplicationSession {
   readonly #connection: Connection;
   readonly #what: string;
   #isShutdown = false;
+  /** Undefined if this server cannot keep failover slots. */
+  #gate: SlotGate | undefined;
   #identity: PrimaryIdentity = { inRecovery: true, system: '', timeline: 0 };
 
   private constructor(options: PostgresOptions, connection: Connection) {
@@ -74,6 +78,7 @@ export class LockedSession implements ReplicationSession {
         system: String(row?.['system']),
         timeline: Number(row?.['timeline'] ?? 0),
       };
+      if (row?.['can_copy'] === true) session.#gate = await SlotGate.on(connection);
     });
     return session;
   }
@@ -120,6 +125,7 @@ export class LockedSession implements ReplicationSession {
       `ALTER SYSTEM ON PARAMETER synchronous_standby_names TO ${this.#options.user}, and GRANT EXECUTE ON FUNCTION pg_reload_conf()`,
       signal,
       async (connection) => {
+        await this.#gate?.prepare(names);
         await connection.query(
           `ALTER SYSTEM SET synchronous_standby_names = '${names.replaceAll("'", "''")}'`,
         );
@@ -131,6 +137,11 @@ export class LockedSession implements ReplicationSession {
         }
       },
     );
+  }
+
+  async keepGate(names: string, signal: AbortSignal): Promise<void> {
+    const gate = this.#gate;
+    if (gate !== undefined) await this.#ask(signal, () => gate.keep(names));
   }
 
   async waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>> {

@@ -1,4 +1,5 @@
 import { ENFORCED_SETTINGS, quoteSetting, type Settings } from '../../postgres/server/settings.js';
+import { ownCopySettings } from '../../postgres/server/slot-settings.js';
 
 /** What `pgcm supervise` writes to postgresql.auto.conf, and how the last host takes it out again. */
 
@@ -26,7 +27,10 @@ export function settingsToRestore(own: Settings): Settings {
  * @param now the settings in `text`
  */
 export function withoutOwnSettings(text: string, now: Settings, before: Settings): string {
-  const own = OVERRIDDEN.filter((name) => LIMITED[name]?.test(now[name] ?? '') ?? true);
+  const own = [
+    ...OVERRIDDEN.filter((name) => LIMITED[name]?.test(now[name] ?? '') ?? true),
+    ...ownCopySettings(now),
+  ];
   const isOwn = (line: string): boolean => own.includes(/^\s*([\w.]+)/.exec(line)?.[1]?.toLowerCase() ?? '');
   const kept = text
     .split(/(?<=\n)/)

@@ -60,15 +60,15 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
   const slotSettings = async ({ data }: NativeMember) =>
     Object.keys(await readSettings(data)).filter((name) => /_slots$|feedback/.test(name));
 
-  it('an ordinary slot changes no setting, and a switchover warns that it loses the slot', async () => {
+  it('an ordinary slot changes no setting, and a switchover warns that it loses the slot', async (t) => {
     const old = primary;
     await old.ask(`SELECT pg_create_logical_replication_slot('ordinary', 'pgoutput')`);
+    t.after(() => old.ask(`SELECT pg_drop_replication_slot('ordinary')`));
     assert.match(
       await switchOver(),
       /loses these logical replication slots, and their unread changes: ordinary/,
     );
     assert.deepEqual(await Promise.all(cluster.members.map(slotSettings)), [[], [], []]);
-    await old.ask(`SELECT pg_drop_replication_slot('ordinary')`);
   });
 
   if (version < 17) return;
@@ -204,8 +204,18 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
 
   it('a switchover to a standby without a copy needs --force', async () => {
     // Nobody reads this slot, so it stays behind the rows that a later copy could rely on.
+    const standbys = cluster.others(primary);
+    await Promise.all(standbys.map((member) => member.stop()));
     await primary.ask(`SELECT pg_create_logical_replication_slot('unread', 'pgoutput', false, false, true)`);
-    await primary.ask('SELECT pg_current_xact_id()');
+    await primary.ask('CREATE TABLE newer ()');
+    for (const member of standbys) {
+      const hasTable = async () => (await member.ask(`SELECT to_regclass('newer') IS NOT NULL`)) === true;
+      await soon(`${member.name} has replayed the table`, hasTable);
+      member.start();
+    }
+    await soon('status names the slot', async () =>
+      /no usable copy.*: unread/.test((await primary.pgcm('status')).stdout),
+    );
     assert.match(await pgcm(3, 'failover'), /no usable copy of these failover slots.*: unread.*--force/);
     await switchOver('--force');
   });

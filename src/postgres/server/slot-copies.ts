@@ -3,6 +3,8 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { COPYING } from '../../domain/failover-slots.js';
 import type { Upstream } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { until } from '../../util/until.js';
 import { sqlState, withConnection, type Connection } from '../client/connection.js';
 import { CAN_COPY, IS_COPYING } from '../client/slot-conditions.js';
 import type { ServerOptions } from './options.js';
@@ -16,6 +18,11 @@ const LEFT_OVER = 'FROM pg_replication_slots WHERE failover AND NOT synced AND p
 const LOOK = `
   SELECT pg_is_in_recovery() AS recovery, ${CAN_COPY} AS can_copy, EXISTS (SELECT ${LEFT_OVER}) AS has_left_over,
          EXISTS (SELECT FROM pg_replication_slots WHERE failover) AS has_slots`;
+
+const READY = 'SELECT FROM pg_replication_slots WHERE slot_name = ANY ($1::name[]) AND NOT temporary';
+
+const SYNC_INTERVAL: Milliseconds = 500;
+const SYNC_LIMIT: Milliseconds = 8_000;
 
 /** Makes this standby copy the failover slots while the primary has any. PostgreSQL's own worker does the copying. */
 export async function keepCopies(
@@ -34,7 +41,8 @@ export async function keepCopies(
   const written = await readSettings(dataDirectory);
   if (isWanted && !isCopying(written))
     await here((connection) => setWhileRunning(connection, { ...copySettings(written), [COPYING]: 'on' }));
-  if (row['has_left_over'] === true && (isWanted || isCopying(written))) await here(replaceLeftOver);
+  if (row['has_left_over'] === true && (isWanted || isCopying(written)))
+    await withConnection(local, local.timeout + SYNC_LIMIT, signal, replaceLeftOver);
   // Only the worker can drop a copy, so it must keep running until the last one is gone.
   const own = isWanted || row['has_slots'] === true ? [] : ownCopySettings(written);
   if (own.length > 0) await here((connection) => reset(connection, own));
@@ -59,18 +67,33 @@ async function wantsCopies(
  * catalog rows that any local slot keeps, and is ready when the primary's slot has passed them. So a temporary slot
  * keeps these rows meanwhile. Without it, the slot of a consumer that hangs would never be ready.
  */
-async function replaceLeftOver(connection: Connection): Promise<void> {
-  // These two steps only save time. They fail if no slot is free, or if the worker runs at the same moment.
-  const ifPossible = (sql: string): Promise<unknown> =>
-    connection.query(sql).catch((error: unknown) => {
-      if (sqlState(error) === undefined) throw error;
-    });
-  await ifPossible(`
+async function replaceLeftOver(connection: Connection, signal: AbortSignal): Promise<void> {
+  // These steps only save time. They fail if no slot is free, or if the worker runs at the same moment.
+  const succeeds = (sql: string): Promise<boolean> =>
+    connection.query(sql).then(
+      () => true,
+      (error: unknown) => {
+        if (sqlState(error) === undefined) throw error;
+        return false;
+      },
+    );
+  await succeeds(`
     SELECT pg_copy_logical_replication_slot(slot_name, 'pgcm_keeps_rows', true)
     FROM (SELECT slot_name ${LEFT_OVER} AND wal_status <> 'lost' ORDER BY age(catalog_xmin) DESC LIMIT 1) AS oldest`);
   await connection.query(`SELECT pg_terminate_backend(active_pid, 1000) ${LEFT_OVER} AND active`);
-  await connection.query(`SELECT pg_drop_replication_slot(slot_name) ${LEFT_OVER}`);
-  await ifPossible('SELECT pg_sync_replication_slots()');
+  const dropped = await connection.query(
+    `SELECT slot_name, pg_drop_replication_slot(slot_name) ${LEFT_OVER}`,
+  );
+  const names = dropped.map(({ slot_name: name }) => name);
+  // The old slots have made the worker exit, and PostgreSQL starts it again only after 10 s.
+  const isOver = async (): Promise<boolean> =>
+    !(await succeeds('SELECT pg_sync_replication_slots()')) ||
+    (await connection.query(READY, [names])).length === names.length;
+  await until(
+    isOver,
+    { what: 'copying the failover slots', every: SYNC_INTERVAL, limit: SYNC_LIMIT },
+    signal,
+  );
 }
 
 async function reset(connection: Connection, names: readonly string[]): Promise<void> {

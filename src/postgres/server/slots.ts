@@ -29,9 +29,9 @@ export async function keepSlots(
   const steps = [
     () => createAndDrop(options, slots, signal),
     () => limitSlots(options, signal),
-    () => primary && keepCopies(options, primary, signal),
     () => xmins.update(slots, signal),
     () => primary && followPrimary(options, slots, primary, signal),
+    () => primary && keepCopies(options, primary, signal),
   ];
   // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
   const errors: unknown[] = [];

@@ -12,7 +12,7 @@ import { recoveryProcesses, untilStreamEnds } from './stream-end.js';
 /** A standby with a logical slot does not start with hot_standby = off. */
 export async function canLowerLimits({ member, dataDirectory }: ServerOptions, log: Log): Promise<boolean> {
   if (!(await hasLogicalSlots(dataDirectory))) return true;
-  const text = `${member} keeps the higher limits in its promotion, because it has logical replication slots. See "To lower a limit" in docs/settings.md`;
+  const text = `${member} keeps the higher limits in its promotion, because it has logical replication slots. See "Change max_connections or another limit" in docs/settings.md`;
   log.warn(events.postgresWarning, {}, text);
   return false;
 }

@@ -13,6 +13,8 @@ export interface PostgresServer {
   readonly pid: number;
   /** The server's data directory. */
   readonly data: string;
+  /** What the server has logged so far. */
+  log(): string;
   /** Connects as the superuser `postgres`. The caller must end the connection. */
   connect(database?: string): Promise<Client>;
   signal(name: NodeJS.Signals): void;
@@ -95,6 +97,7 @@ export async function startPostgres({
     folder: folder.path,
     pid: server.pid,
     data,
+    log: () => server.output,
     connect,
     signal: (name) => server.signal(name),
     end: (name) => server.end(name),

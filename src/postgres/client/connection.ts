@@ -137,14 +137,10 @@ export class Connection {
     }
   }
 
-  /** Says goodbye, so that PostgreSQL does not count the session as abandoned. */
-  logOut(): Promise<void> {
-    return this.#pg.client.end();
-  }
-
-  /** Destroys the socket. A graceful disconnect would hang if the server is frozen. */
+  /** Ends the connection without waiting for the server, which may be frozen. */
   destroy(): void {
-    this.#pg.socket.destroy();
+    this.#ended = true;
+    this.#pg.close();
   }
 }
 

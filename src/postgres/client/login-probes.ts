@@ -26,7 +26,6 @@ export class PostgresLoginProbes implements LoginProbes {
       on.addEventListener('abort', () => connection.destroy(), { once: true });
       try {
         await connection.ready();
-        await connection.logOut();
       } finally {
         connection.destroy();
       }

@@ -7,6 +7,7 @@ import {
   SESSION_OPTIONS,
   TRANSACTION_TIMEOUT_MIN_VERSION,
 } from '../../domain/session-settings.js';
+import type { Milliseconds } from '../../domain/time.js';
 
 /** Like sslmode and sslrootcert of libpq. */
 export interface PostgresTls {
@@ -35,15 +36,22 @@ export interface Login {
 /** The application_name of every connection of pgcm. */
 const APPLICATION = 'pgcm';
 
+/** How long the server may take to close its side of a connection. */
+const GOODBYE_LIMIT: Milliseconds = 1_000;
+
 export interface NewClient {
   readonly client: Client;
-  /** The socket of `client`. Destroying this socket ends the connection, even during the login. */
   readonly socket: Socket;
   /**
    * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text. Other errors
    * from the `pg` library are passed through.
    */
   connect(): Promise<void>;
+  /**
+   * Ends the connection at any stage, and never waits, because the server may be frozen. An idle session says goodbye.
+   * Otherwise PostgreSQL would log "Connection reset by peer".
+   */
+  close(): void;
 }
 
 /** Creates a client that never sends a password in clear text over a network. */
@@ -81,16 +89,27 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
   client.connection.on('parameterStatus', (status: { parameterName: string; parameterValue: string }) => {
     if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);
   });
+  let isLoggedIn = false;
+  let isClosed = false;
   const connect = async (): Promise<void> => {
     try {
       await client.connect();
     } catch (error) {
       throw isTlsTrouble(error) ? noTls(login, error) : error;
     }
+    isLoggedIn = true;
     if (!mayBePooled && version >= TRANSACTION_TIMEOUT_MIN_VERSION)
       await client.query(NO_TRANSACTION_TIMEOUT);
   };
-  return { client, socket, connect };
+  const close = (): void => {
+    if (isClosed) return;
+    isClosed = true;
+    if (!isLoggedIn || socket.destroyed) return void socket.destroy();
+    const timer = setTimeout(() => socket.destroy(), GOODBYE_LIMIT).unref();
+    // If a statement is running, `end` destroys the socket.
+    client.end(() => clearTimeout(timer));
+  };
+  return { client, socket, connect, close };
 }
 
 function tlsOptions({ mode, ca }: PostgresTls): ConnectionOptions {

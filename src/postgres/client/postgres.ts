@@ -196,7 +196,7 @@ export class LocalPostgres implements Postgres {
     return connection;
   }
 
-  /** Destroys the socket instead of disconnecting cleanly, because a frozen server would not answer. */
+  /** Does not wait for the server, which may be frozen. */
   close(): void {
     this.#connection?.destroy();
     this.#connection = undefined;

@@ -190,9 +190,9 @@ class ProbeSession {
     return typeof results.flatMap(({ rows }) => rows)[0]?.xid === 'string';
   }
 
-  /** Closes the socket without a graceful disconnect, because a frozen server would not answer. */
+  /** Ends the connection without waiting for the server, which may be frozen. */
   destroy(): void {
     this.#isOpen = false;
-    this.#pg.socket.destroy();
+    this.#pg.close();
   }
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 import type { Output } from './cli/context.js';
 import { run } from './cli/run.js';
+import { terminalOf } from './cli/terminal/device.js';
 import { abortOnSignals } from './util/interrupt.js';
 
 /**
@@ -11,6 +12,7 @@ function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
   const out: Output & { failure?: Error } = {
     write: (text) => void stream.write(text),
     isTerminal: stream.isTTY,
+    terminal: terminalOf(stream, () => process.stdin, process.env),
   };
   stream.on('error', (error: NodeJS.ErrnoException) => {
     // Two errors are harmless. EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was

@@ -5,6 +5,7 @@ import {
   verifyState,
 } from '../../src/etcd/stores/backup-records.js';
 import { z } from 'zod';
+import { clusterList } from '../../src/cli/status/clusters.js';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
 import { listedMember, memberReport, moveRequest } from '../../src/etcd/stores/coordination-store.js';
@@ -223,6 +224,13 @@ export const allRecords: readonly RecordEntry[] = [
     record: clusterStatus,
   },
   {
+    title: 'The list of clusters',
+    where: 'pgcm status --all --json',
+    about:
+      'The list has only what etcd knows. The exit status of the command is 0 if there is a cluster, and no cluster has a problem.',
+    record: clusterList,
+  },
+  {
     title: 'The history',
     where: 'pgcm history --json',
     about: 'Each report has the fields listed under "The report of a switchover".',
@@ -232,7 +240,7 @@ export const allRecords: readonly RecordEntry[] = [
 
 const INTRODUCTION = `# Records
 
-<!-- Generated from the schemas in src/etcd/stores/ and src/cli/text/json.ts by \`node scripts/update-docs.mjs\`. Do not edit. -->
+<!-- Generated from the schemas in src/etcd/stores/ and src/cli/ by \`node scripts/update-docs.mjs\`. Do not edit. -->
 
 This page describes the JSON that pgcm keeps in etcd, and the JSON that its commands print.
 

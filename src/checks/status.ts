@@ -25,6 +25,8 @@ import {
 } from './observe.js';
 import { operationNotes } from './operation-notes.js';
 
+export type Problem = Omit<Finding, 'weight'>;
+
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus {
   /** An RFC 3339 timestamp. */
@@ -32,6 +34,9 @@ export interface ClusterStatus {
   readonly wrong: readonly string[];
   /** What could not be found out, and why. */
   readonly unknown: readonly string[];
+  /** The same as `wrong` and `unknown`, but with the advice apart from the text. */
+  readonly problems: readonly Problem[];
+  readonly gaps: readonly Problem[];
   /** What an administrator should know, although nothing is wrong. */
   readonly notes: readonly string[];
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
@@ -122,16 +127,21 @@ export async function clusterStatus(
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
   const backups = backupStanding(valueOf(facts.coordination) ?? { reports: [] }, now().getTime());
+  const problems = [
+    ...findings.filter(({ weight }) => weight !== 'notice'),
+    ...certificates
+      .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
+      .map(expiryProblem),
+    ...backups.problems,
+  ];
+  const gaps = gapsIn(facts);
   return {
     takenAt: now().toISOString(),
-    wrong: [
-      ...findings.filter(({ weight }) => weight !== 'notice').map(describeFinding),
-      ...certificates
-        .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
-        .map(describeExpiry),
-      ...backups.wrong.map(oneLine),
-    ],
-    unknown: unknownIn(facts),
+    wrong: problems.map(describeFinding),
+    unknown: gaps.map(({ text }) => text),
+    problems,
+    gaps,
+    backups: backups.picture,
     notes: [
       ...notesAbout(facts),
       ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
@@ -170,11 +180,15 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
   });
 }
 
-function describeExpiry({ host, expires }: ClusterStatus['certificates'][number]): string {
-  return (
-    `the certificate of ${host} expires on ${expires.slice(0, 10)}. If pgcm created this certificate, run on ${host}: ` +
-    'systemctl start pgcm-renew && journalctl --unit pgcm-renew'
-  );
+function expiryProblem({ host, expires }: ClusterStatus['certificates'][number]): Problem {
+  return {
+    ...{
+      kind: 'certificate',
+      subject: '',
+      text: `the certificate of ${host} expires on ${expires.slice(0, 10)}`,
+    },
+    wayOut: `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`,
+  };
 }
 
 /** etcd needs this many voting members to survive the loss of one member. */
@@ -203,22 +217,32 @@ function hasEnded(run: string, { lock }: Facts): boolean {
   return lock.value === undefined || (lock.value.holder !== undefined && lock.value.holder.id !== run);
 }
 
-function unknownIn(facts: Facts): readonly string[] {
+const advised = (texts: readonly string[], wayOut: string): readonly Problem[] =>
+  texts.map((text) => ({ kind: 'unknown', subject: '', text, wayOut }));
+
+function gapsIn(facts: Facts): readonly Problem[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
   // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
   // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
-  return [
-    ...silentInEtcd(facts),
-    ...silent,
-    ...facts.nodes.flatMap(({ api, inspection }) =>
-      (valueOf(inspection)?.problems ?? []).map((problem) => `${api.endpoint}: ${problem}`),
-    ),
+  const ofNodes = facts.nodes.flatMap(({ api, inspection }) =>
+    (valueOf(inspection)?.problems ?? []).map((problem) => `${api.endpoint}: ${problem}`),
+  );
+  const unreadable = [
     ...(valueOf(facts.proxies)?.problems ?? []),
     ...(valueOf(facts.history)?.problems ?? []),
     ...(entitlement?.kind === 'bad' ? [entitlement.why] : []),
-    ...missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),
+  ];
+  return [
+    ...advised(silentInEtcd(facts), 'run on the hosts of etcd: systemctl status pgcm-etcd etcd'),
+    ...advised(silent, 'run on that host: systemctl status pgcm-supervise'),
+    ...advised(ofNodes, 'run on that host: journalctl --unit pgcm-supervise'),
+    ...advised(unreadable, ''),
+    ...advised(
+      missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),
+      'add HOST:PORT of its pgcm supervise to that option',
+    ),
   ];
 }
 

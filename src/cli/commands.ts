@@ -236,10 +236,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   status: {
     summary: 'show the members, the primary, the proxies, and what is wrong',
     about: [
-      'Queries etcd and every Postgres node. Shows the role, replication state and timeline of each member. Shows the ' +
-        'server to which clients are sent. Shows for each proxy which server it uses, and whether its clients are paused. Also ' +
-        'shows the most recent failovers, and who holds the failover lock. ' +
-        'The end of the output lists what is wrong and what could not be checked. The command changes nothing.',
+      'Queries etcd and every Postgres node, and changes nothing. The first line is the verdict. Then come the members, who ' +
+        'may be promoted, and whether clients wait. Each problem comes with what to do next.',
+      'On a terminal, the output has colours, unless the environment variable NO_COLOR is set.',
     ],
     statuses: [
       ['0', 'everything is fine'],
@@ -253,6 +252,16 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Shows finished and failed failovers, the newest first. Each report has the old and the new primary, how long clients waited, the ' +
         'duration of each step, and errors. pgcm keeps the newest 100 reports in etcd.',
+    ],
+    statuses: [...usual, interrupted],
+  },
+  report: {
+    summary: 'write an archive for a bug report, without secrets',
+    about: [
+      'Collects the status and the history of the cluster, and the versions, settings and recent logs of this host. Run it ' +
+        'as root, on each host that is involved. The archive lists what could not be read.',
+      'Passwords, keys, shell commands and SQL statements are left out. The names of hosts, roles and databases, and addresses, ' +
+        'stay. pgcm sends the archive nowhere. Read it before you pass it on.',
     ],
     statuses: [...usual, interrupted],
   },
@@ -289,6 +298,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
 /** For each command that takes a positional argument: the option in which the argument is stored. */
 export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
   join: 'via',
+  report: 'report-file',
   vip: 'vip-address',
   adopt: 'node',
   remove: 'node',

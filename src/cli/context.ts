@@ -1,12 +1,15 @@
 import type { CommandName, ConfigOf } from '../config/options.js';
 import type { Log } from '../domain/log.js';
 import type { NotifyEnvironment } from '../util/sd-notify.js';
+import type { Terminal } from './terminal/device.js';
 
 /** stdout or stderr. Writing never throws, even if the reader has closed the stream. */
 export interface Output {
   write(text: string): void;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
+  /** Set if that terminal can show more than plain lines. */
+  readonly terminal?: Terminal | undefined;
 }
 
 /** The values that every pgcm command receives when it starts. */

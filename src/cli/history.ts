@@ -4,7 +4,7 @@ import { EtcdJournal } from '../etcd/stores/journal.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 import { historyJson } from './text/json.js';
-import { historyText } from './text/status.js';
+import { historyText } from './text/history.js';
 
 export const run: Command<'history'> = async ({ config, log, signal, stdout, stderr }) => {
   const etcd = await openEtcd(config, log);

@@ -1,21 +1,25 @@
+import { loadConfig } from '../config/load.js';
 import type { ConfigOf } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { connectionString } from '../setup/database-host.js';
 import { examine } from '../setup/existing.js';
+import type { ExternalEtcd } from '../setup/external-etcd.js';
 import { initSteps } from '../setup/init.js';
 import type { FromBackup } from '../setup/init-options.js';
 import { requirePackage } from '../setup/installation.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
+import { namespaceFlag, requireSameNamespace } from '../setup/shared-etcd.js';
 import { runSteps } from '../setup/steps.js';
-import { System } from '../setup/system.js';
+import { shellWord, System } from '../setup/system.js';
 import { describeCaveats } from '../setup/takeover/caveats.js';
 import { describeChanges } from '../setup/takeover/changes.js';
 import { kitText, readKit } from './backup/kit.js';
 import { parseTarget } from './backup/target.js';
 import type { Command } from './context.js';
-import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
 
 export const run: Command<'init'> = async ({ config, flags, signal, stdout }) => {
@@ -27,6 +31,7 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
   const backup = await fromBackup(config);
   const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup };
+  if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
   const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
@@ -46,7 +51,7 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
     return 0;
   }
   await runSteps(steps, stdout);
-  const join = `pgcm join ${host.address} --token`;
+  const join = `pgcm join ${host.address}${etcdFlags(given.externalEtcd)} --token`;
   const [databaseToken, appToken] = [await newToken(system), await newToken(system, ['--app'])];
   const connect =
     (await readSecrets(system))?.takeover?.createsApp === false
@@ -79,6 +84,24 @@ async function fromBackup(config: ConfigOf<'init'>): Promise<FromBackup | undefi
   parseTarget(to || 'latest', new Date());
   const kit = await readKit(path);
   return { kit: kitText(kit), secrets: kit.secrets, flags: [`--to=${to}`, `--force=${force}`] };
+}
+
+/** The options with which a new host finds the same keys in the administrator's etcd. */
+function etcdFlags(etcd: ExternalEtcd | undefined): string {
+  return Object.entries(etcd?.settings ?? {})
+    .map(([name, value]) =>
+      name === 'etcd-namespace'
+        ? ` ${namespaceFlag(String(value))}`
+        : ` --${name} ${shellWord(String(value))}`,
+    )
+    .join('');
+}
+
+/** A second run keeps the configuration file of the first, so it cannot choose another cluster. */
+async function requireNoOtherCluster(system: System, namespace: string, signal: AbortSignal): Promise<void> {
+  if ((await readSecrets(system)) === undefined) return;
+  const request = { command: undefined, flags: new Map(), env: {}, problems: [], signal };
+  requireSameNamespace(namespace, (await loadConfig(request)).config['etcd-namespace'], 'this host');
 }
 
 /** The data directory of an interrupted takeover, or ''. It continues even if the second run lacks --existing. */

@@ -40,7 +40,7 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
   const server = joinService(
     {
       ...{ authority, cert, key, etcd, isExternalEtcd: externalEtcdSettings(config) !== undefined },
-      ...{ secrets, log },
+      ...{ secrets, log, namespace: config['etcd-namespace'] },
       etcdVersion: (await installedEtcd(system)) ?? '0',
       tokens: new Tokens(places.tokens),
       say: (text) => stdout.write(`${text}\n`),

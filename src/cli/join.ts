@@ -1,5 +1,6 @@
 import { lookup } from 'node:dns/promises';
 import { PgcmError } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import { connectionString } from '../setup/database-host.js';
 import { requirePackage } from '../setup/installation.js';
 import { appSteps, databaseSteps } from '../setup/join.js';
@@ -9,7 +10,7 @@ import { System } from '../setup/system.js';
 import { parseToken } from '../setup/tokens.js';
 import { witnessSteps } from '../setup/witness.js';
 import type { Command } from './context.js';
-import { externalEtcd, howToConnect, requireRoot, showPlan, silentLog, thisHost } from './setup.js';
+import { externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {

@@ -1,4 +1,5 @@
 import { hasCode } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import { handBackSteps, isLastHost, type HandBack } from '../setup/hand-back/steps.js';
@@ -10,7 +11,7 @@ import { witnessLeaveSteps } from '../setup/witness.js';
 import type { Command, Output } from './context.js';
 import { openEtcd } from './parts.js';
 import { memberName } from './native.js';
-import { requireRoot, showPlan, silentLog } from './setup.js';
+import { requireRoot, showPlan } from './setup.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');

@@ -7,6 +7,7 @@ import { Removals } from '../member/control/removals.js';
 import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
 import { parseAddress, type Address } from '../domain/address.js';
+import { clusterIn } from '../domain/cluster-name.js';
 import type { ListedMember } from '../domain/coordination.js';
 import { MEMBER_NAME } from '../domain/entitlement.js';
 import { PgcmError } from '../domain/errors.js';
@@ -27,7 +28,7 @@ import { PostgresConfigurator } from '../postgres/server/configurator.js';
 import { lastOrder, rememberOrder } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
-import type { ServerOptions } from '../postgres/server/options.js';
+import { DEFAULT_LOG_FILE, type ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
 import { countReaders } from '../postgres/server/readers.js';
 import { ownAddresses } from '../setup/host.js';
@@ -56,8 +57,6 @@ const ETCD_MEMBER_TIMEOUT = 500;
  * of PostgreSQL.
  */
 const LONGEST_ITERATION = 120_000;
-
-const DEFAULT_LOG = '/var/log/postgresql/postgresql.log';
 
 interface NativeAdapters {
   readonly identity: ClientIdentity;
@@ -122,9 +121,11 @@ export async function nativeOptions(
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
     // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
     // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so
-    // clients could stay paused for longer.
+    // clients could stay paused for longer. Clusters that share an etcd would push its leader back and forth.
     moveLeader: async (signal, wish) =>
-      (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal, wish) : undefined,
+      clusterIn(config['etcd-namespace']) === undefined && (await lock.owner(signal)) === undefined
+        ? etcd.moveLeader(signal, wish)
+        : undefined,
     dataDirectory: config['postgres-data-dir'],
     ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
     silence: config['silence-timeout'],
@@ -167,7 +168,7 @@ export function serverOptions(
     dataDirectory,
     binDir: config['postgres-bin-dir'],
     configFile: config['postgres-config-file'],
-    logFile: config['postgres-log-file'] || DEFAULT_LOG,
+    logFile: config['postgres-log-file'] || DEFAULT_LOG_FILE,
     stateDirectory: config['agent-state-dir'],
     local: replicationOptions(config, undefined),
     standbyUser: config['standby-user'],

@@ -173,12 +173,14 @@ export async function apiIdentity(
  * Returns the value of the option failover-api-endpoints. In a native cluster, the default is the endpoints of the
  * members that are registered in etcd. If etcd does not answer, pgcm assumes that the members run on the etcd hosts, as
  * they do in a cluster set up by `pgcm init`.
+ * @param known an earlier result, which is better than that assumption
  */
 export async function apiEndpoints(
   config: Pick<Config, 'failover-api-endpoints' | 'etcd-endpoints' | 'cluster-manager'> & FollowConfig,
   etcd: Etcd,
   log: Log,
   signal: AbortSignal,
+  known?: readonly string[],
 ): Promise<readonly string[]> {
   const given = config['failover-api-endpoints'];
   const isSet = given !== options['failover-api-endpoints'].default;
@@ -188,6 +190,7 @@ export async function apiEndpoints(
     return members.length === 0 ? given : members.map(({ api }) => api);
   } catch (error) {
     if (signal.aborted) throw error;
+    if (known !== undefined) return known;
     return config['etcd-endpoints'].map((endpoint) => {
       const { hostname } = new URL(endpoint.includes('://') ? endpoint : `http://${endpoint}`);
       return `${hostname}:${ports.api}`;

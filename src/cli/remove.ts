@@ -1,9 +1,9 @@
 import { PgcmError } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import { removeHost } from '../setup/remove.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
-import { silentLog } from './setup.js';
 
 export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const { node: name } = config;

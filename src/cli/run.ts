@@ -52,6 +52,7 @@ export const allCommands: Commands = {
   adopt: () => import('./adopt.js'),
   status: () => import('./status.js'),
   history: () => import('./history.js'),
+  report: () => import('./report.js'),
   'show-uri': () => import('./show-uri.js'),
   'cluster-config': () => import('./cluster-config.js'),
 };

@@ -2,7 +2,7 @@ import { execPath, getuid } from 'node:process';
 import { readTomlFile } from '../config/files.js';
 import { options, type Config } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
-import type { Log } from '../domain/log.js';
+import { silentLog } from '../domain/log.js';
 import { oldBouncerWarning } from '../setup/bouncer-version.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { extraEndpointsIn, pooledEndpoint } from '../setup/endpoints.js';
@@ -43,18 +43,20 @@ export async function thisHost(
  * If the etcd options name an external etcd, returns its settings and a function that connects to it. Returns undefined
  * if pgcm should set up its own etcd.
  */
-export function externalEtcd(config: Parameters<typeof openEtcd>[0]): ExternalEtcd | undefined {
+export function externalEtcd(
+  config: Parameters<typeof openEtcd>[0] & Pick<Config, 'cluster'>,
+): ExternalEtcd | undefined {
   const settings = externalEtcdSettings(config);
-  return settings && { settings, open: () => openEtcd(config, silentLog) };
+  if (settings === undefined && config.cluster !== '') {
+    throw new PgcmError(
+      'usage',
+      '--cluster is for clusters that share your own etcd. Add --etcd-endpoints, or leave --cluster out, so that pgcm sets up an etcd',
+    );
+  }
+  return (
+    settings && { settings, namespace: config['etcd-namespace'], open: () => openEtcd(config, silentLog) }
+  );
 }
-
-/** A log that discards everything. The installation commands need no log, because they print errors themselves. */
-export const silentLog: Log = {
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  with: () => silentLog,
-};
 
 /** How applications reach the PgBouncers that config.toml describes, with a warning if PgBouncer is too old. */
 export async function howToConnect(system: System, signal: AbortSignal): Promise<string> {

@@ -1,58 +1,62 @@
-import { EtcdAdmin } from '../etcd/admin.js';
-import { etcdAlarms } from '../etcd/alarms.js';
-import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
-import { EtcdLockView } from '../etcd/stores/lock-view.js';
-import { nodeApi } from '../grpc/client.js';
-import { clusterStatus, isWell } from '../checks/status.js';
-import { statusNotices } from '../vip/state.js';
-import { statusJson } from './text/json.js';
-import { statusText } from './text/status.js';
+import { isWell } from '../checks/status.js';
+import { PgcmError } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import type { Command } from './context.js';
-import {
-  apiEndpoints,
-  apiIdentity,
-  coordinationStore,
-  entitlementStore,
-  openEtcd,
-  pauseRequests,
-  proxyRegistry,
-  routeStore,
-  topologyStore,
-} from './parts.js';
+import { apiIdentity, openEtcd } from './parts.js';
+import { clusterLines } from './status/cluster-table.js';
+import { clusterList, exitStatusOf, listClusters } from './status/clusters.js';
+import { eventLines } from './status/events.js';
+import { statusLines } from './status/layout.js';
+import { SETTLE_TIME, StatusReader } from './status/reader.js';
+import { print } from './terminal/lines.js';
+import { showLive, type View } from './terminal/live.js';
+import { statusJson } from './text/json.js';
 
-/** How long, in milliseconds, a problem that often ends by itself must last before it is reported. */
-const SETTLE_TIME = 3_000;
+interface Result extends View {
+  json(): string;
+}
 
-export const run: Command<'status'> = async ({ config, log, signal, stdout }) => {
+export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout }) => {
+  const { watch, verbose, json } = config;
+  const { terminal } = stdout;
+  if (watch && (json || terminal === undefined)) {
+    const advice = 'In a script, repeat this instead: pgcm status --json';
+    throw new PgcmError('usage', `--watch needs a terminal, and does not work with --json. ${advice}`);
+  }
+  // Log lines would tear the live screen, which shows the same problems.
+  const log = watch ? silentLog : fullLog;
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
-  const endpoints = await apiEndpoints(config, etcd, log, signal);
-  const apis = endpoints.map((endpoint) => nodeApi(endpoint, identity));
+  const reader = new StatusReader(config, etcd, identity, log);
+
+  const lookAtOne = async (on: AbortSignal): Promise<Result> => {
+    const { status, events } = await reader.read(watch ? 0 : SETTLE_TIME, on);
+    return {
+      exitStatus: isWell(status) ? 0 : 1,
+      lines: statusLines(status, { verbose, events: watch ? undefined : events }),
+      rest: eventLines(events),
+      json: () => statusJson(status),
+    };
+  };
+  const lookAtAll = async (on: AbortSignal): Promise<Result> => {
+    const found = await listClusters(etcd, config, log, on);
+    return {
+      exitStatus: exitStatusOf(found),
+      lines: clusterLines(found),
+      json: () => clusterList.serialise(found),
+    };
+  };
+  const look = config.all ? lookAtAll : lookAtOne;
+
   try {
-    const aboutVip = statusNotices({ etcd, log, known: config.vip }, signal);
-    const found = await clusterStatus(
-      {
-        routes: routeStore(etcd, config, log),
-        topology: topologyStore(etcd, config, log),
-        proxies: proxyRegistry(etcd, config, log),
-        lockView: new EtcdLockView(etcd, config['etcd-postgres-master-key']),
-        requests: pauseRequests(etcd, config, log),
-        history: new EtcdHistoryStore(etcd),
-        entitlements: entitlementStore(etcd, config, log),
-        coordination: coordinationStore(etcd, config, log),
-        etcdMembers: new EtcdAdmin(etcd),
-        alarms: etcdAlarms(etcd),
-        apis,
-      },
-      { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'], settle: SETTLE_TIME },
-      () => new Date(),
-      signal,
-    );
-    const status = { ...found, notes: [...found.notes, ...(await aboutVip)] };
-    stdout.write(config.json ? `${statusJson(status)}\n` : statusText(status));
-    return isWell(status) ? 0 : 1;
+    if (watch && terminal !== undefined)
+      return await showLive({ terminal, look, interval: config['watch-interval'] }, signal);
+    const result = await look(signal);
+    if (json) stdout.write(`${result.json()}\n`);
+    else print(result.lines, stdout);
+    return result.exitStatus;
   } finally {
-    for (const api of apis) api.close();
+    reader.close();
     etcd.close();
   }
 };

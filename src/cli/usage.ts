@@ -6,7 +6,7 @@ import type { Topic } from './commands.js';
 export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
   {
     task: 'Look at the cluster',
-    topics: ['status', 'history', 'operations', 'show-uri', 'show-config', 'version'],
+    topics: ['status', 'history', 'operations', 'report', 'show-uri', 'show-config', 'version'],
   },
   {
     task: 'Operate it',
@@ -31,7 +31,11 @@ export interface Usage {
 }
 
 export const usages: Readonly<Record<Topic, Usage>> = {
-  status: { examples: ['pgcm status', 'pgcm status --json'], options: ['json'] },
+  status: {
+    examples: ['pgcm status', 'pgcm status --watch', 'pgcm status --all'],
+    options: ['verbose', 'watch', 'all', 'json'],
+  },
+  report: { examples: ['pgcm report', 'pgcm report /tmp/report.tar.gz'], options: [] },
   history: { examples: ['pgcm history'], options: ['json'] },
   'show-uri': {
     examples: [
@@ -104,7 +108,15 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
-    options: ['existing', 'replace-certificate', 'vip', 'member-name', 'member-address', 'dry-run'],
+    options: [
+      'existing',
+      'replace-certificate',
+      'vip',
+      'cluster',
+      'member-name',
+      'member-address',
+      'dry-run',
+    ],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts'] },
   join: {

@@ -1,6 +1,7 @@
 import { loadConfig } from '../config/load.js';
 import type { Config, ConfigOf } from '../config/options.js';
 import { describeError, PgcmError } from '../domain/errors.js';
+import { silentLog } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { EtcdVipStore } from '../etcd/stores/vip-store.js';
 import type { Host } from '../setup/host.js';
@@ -13,7 +14,7 @@ import { withVip } from '../vip/follow.js';
 import { describeVip, obstacleOf, observeVip, vipNotices, withSilent } from '../vip/state.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
-import { requireRoot, silentLog, thisHost } from './setup.js';
+import { requireRoot, thisHost } from './setup.js';
 
 export const run: Command<'vip'> = async ({ config, flags, log, signal, stdout }) => {
   const { 'vip-address': wanted, remove } = config;

@@ -1,4 +1,5 @@
 import { quote } from '../domain/address.js';
+import { CLUSTER_NAME } from '../domain/cluster-name.js';
 import type { Milliseconds } from '../domain/time.js';
 import { formatDuration, parseDuration } from '../util/durations.js';
 import { formatSize, parseSize } from '../util/sizes.js';
@@ -80,6 +81,20 @@ export function text({ empty }: { readonly empty: 'allowed' | 'refused' }, label
       if (/\p{Cc}/u.test(value)) return wrong(`${quote(value)} contains a control character`);
       return right(value);
     },
+    (value) => value,
+  );
+}
+
+/** An empty string means that the cluster has no name. */
+export function clusterName(): Kind<string> {
+  return textKind(
+    'NAME',
+    (value) =>
+      value === '' || CLUSTER_NAME.test(value)
+        ? right(value)
+        : wrong(
+            `${quote(value)} is not a name: use up to 63 small letters, digits, "-" and "_", and begin with a letter or digit`,
+          ),
     (value) => value,
   );
 }

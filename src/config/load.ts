@@ -1,4 +1,5 @@
 import { lstat } from 'node:fs/promises';
+import { namespaceOf } from '../domain/cluster-name.js';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import {
   type CommandName,
@@ -75,7 +76,7 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   problems.push(...wrong.map(({ where, why }) => `${where}: ${why}`));
 
   const suspect = new Set(wrong.map(({ name }) => name));
-  problems.push(...bothGiven(values, origins));
+  problems.push(...bothGiven(values, origins), ...settleNamespace(values, origins));
   const config = values as Config;
   const violationsOf = (relation: (typeof relations)[number]): string[] => {
     if (relation.between.some((name) => suspect.has(name) || !uses(command, name))) return [];
@@ -143,6 +144,20 @@ function bothGiven(
     const same = rank(origins.get(name)) === rank(origins.get(direct));
     return same ? [`${direct} and ${name} are both set: remove one of them`] : [];
   });
+}
+
+/** The option `cluster` is short for an `etcd-namespace`. If both are set, the stronger source wins. */
+function settleNamespace(
+  values: Record<string, unknown>,
+  origins: ReadonlyMap<OptionName, Origin>,
+): readonly string[] {
+  const { cluster, 'etcd-namespace': given } = values as Config;
+  if (cluster === '' || given === namespaceOf(cluster)) return [];
+  const lead = rank(origins.get('cluster')) - rank(origins.get('etcd-namespace'));
+  if (lead < 0) values['cluster'] = '';
+  else if (lead > 0 || given === '') values['etcd-namespace'] = namespaceOf(cluster);
+  else return ['cluster and etcd-namespace are both set: remove one of them'];
+  return [];
 }
 
 function withoutEffect(origins: ReadonlyMap<OptionName, Origin>): readonly string[] {

@@ -3,6 +3,7 @@ import { managerNames } from '../cluster/registry.js';
 import {
   boolean,
   choice,
+  clusterName,
   duration,
   durationOr,
   folders,
@@ -52,6 +53,7 @@ export const commandNames = [
   'adopt',
   'status',
   'history',
+  'report',
   'show-uri',
   'cluster-config',
   'vip',
@@ -142,7 +144,9 @@ const requesting = [
 const operating = [...requesting, 'operations', 'cancel'] as const;
 /** The commands that may move the primary. */
 const moving = ['failover', 'config', 'restart', 'maintenance'] as const;
-const api = ['supervise', 'failover', 'cleanup', 'status'] as const;
+/** The commands that read the status of the cluster. */
+const looking = ['status', 'report'] as const;
+const api = ['supervise', 'failover', 'cleanup', ...looking] as const;
 
 /** All options of all commands, in the order of help texts and documentation. */
 export const options = {
@@ -223,7 +227,7 @@ export const options = {
   vip: option({
     kind: optionalIPv4(),
     default: '',
-    commands: ['init', 'show-uri', 'status', 'vip'],
+    commands: ['init', 'show-uri', ...looking, 'vip'],
     explain:
       'A virtual IP address for clients without a PgBouncer of their own. One database host at a time has this ' +
       'address. It must be unused, and in the subnet of the database hosts. Needs the package keepalived. pgcm ' +
@@ -243,6 +247,14 @@ export const options = {
   }),
 
   // etcd
+  cluster: option({
+    kind: clusterName(),
+    default: '',
+    commands: usingEtcd,
+    explain:
+      'The name of the cluster, if several clusters share your own etcd. It is short for etcd-namespace = ' +
+      '"/pgcm-clusters/NAME". Give it to pgcm init and to every pgcm join.',
+  }),
   'etcd-namespace': option({
     kind: text({ empty: 'allowed' }),
     default: '',
@@ -539,7 +551,7 @@ export const options = {
   'cluster-manager': option({
     kind: choice(...managerNames),
     default: 'pacemaker',
-    commands: ['supervise', 'adopt', 'failover', 'cleanup', 'status', ...operating, 'hand-over'],
+    commands: ['supervise', 'adopt', 'failover', 'cleanup', ...looking, ...operating, 'hand-over'],
     explain:
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
@@ -1015,7 +1027,7 @@ export const options = {
   'failover-api-endpoints': option({
     kind: list(hostPort(), { distinct: true }),
     default: ['pg01:8080', 'pg02:8080', 'pg03:8080'],
-    commands: ['failover', 'cleanup', 'status'],
+    commands: ['failover', 'cleanup', ...looking],
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
       'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
@@ -1026,7 +1038,7 @@ export const options = {
   'health-check-timeout': option({
     kind: duration(),
     default: 2_000,
-    commands: ['failover', 'status'],
+    commands: ['failover', ...looking],
     explain:
       'How long each node may take to answer the checks of pgcm failover or pgcm status. Clients are not ' +
       'paused during these checks.',
@@ -1332,6 +1344,40 @@ export const options = {
     default: false,
     commands: ['failover', 'status', 'history', ...operating],
     explain: 'Prints a JSON document on stdout instead of text. docs/records.md describes this document.',
+  }),
+  verbose: option({
+    kind: boolean(),
+    default: false,
+    commands: ['status'],
+    explain: 'Also shows timelines, every proxy, the lock, the certificates and the latest events.',
+  }),
+  watch: option({
+    kind: boolean(),
+    default: false,
+    commands: ['status'],
+    explain: 'Shows the status live, with the latest events, until you press q. Needs a terminal.',
+  }),
+  'watch-interval': option({
+    kind: duration(),
+    default: 1_000,
+    commands: ['status'],
+    explain:
+      'With --watch: the pause between two looks at the cluster. Each look asks etcd and every node. ' +
+      'Clients do not notice this.',
+  }),
+  all: option({
+    kind: boolean(),
+    default: false,
+    commands: ['status'],
+    explain: 'Lists all clusters that share this etcd, with what etcd knows about each.',
+  }),
+  'report-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['report'],
+    explain:
+      'The archive to write. It must not exist yet. Pass it as a positional argument: pgcm report PATH. If not ' +
+      'set, pgcm writes pgcm-report-HOST-TIME.tar.gz into the current folder.',
   }),
   'forget-proxy': option({
     kind: text({ empty: 'allowed' }, 'ID'),

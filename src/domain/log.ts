@@ -33,3 +33,11 @@ export function managerLog(log: Log, manager: () => string | undefined): Log {
     with: (fields) => managerLog(log.with(fields), manager),
   };
 }
+
+/** A log that discards everything, for commands that print errors themselves. */
+export const silentLog: Log = {
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+  with: () => silentLog,
+};

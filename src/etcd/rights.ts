@@ -30,7 +30,7 @@ export const etcdRights = {
   status: {
     read: [
       ...(['route', 'lock', 'topology', 'proxies', 'proxiesSeen', 'request', 'history'] as const),
-      ...(['entitlement', 'coordination'] as const),
+      ...(['entitlement', 'coordination', 'journal'] as const),
     ],
   },
   history: { read: ['history', 'journal'] },
@@ -43,8 +43,5 @@ export const etcdRights = {
  */
 export const appHostRights: Rights = {
   readwrite: ['proxies', 'proxiesSeen'],
-  read: [
-    ...etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),
-    'journal',
-  ],
+  read: etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),
 };

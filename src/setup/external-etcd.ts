@@ -8,6 +8,8 @@ import { places } from './places.js';
 export interface ExternalEtcd {
   /** The options with which pgcm reaches this etcd. */
   readonly settings: Settings;
+  /** The option `etcd-namespace`. */
+  readonly namespace: string;
   readonly open: () => Promise<Etcd>;
 }
 

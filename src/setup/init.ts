@@ -13,6 +13,7 @@ import { installedEtcd, installedPostgres, type Host } from './host.js';
 import { readAuthority, signOwnCertificate } from './identity.js';
 import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';
+import { requireOwnKeys } from './shared-etcd.js';
 import type { Step } from './steps.js';
 import { shellWord, type System } from './system.js';
 import { KEPT_SETTINGS } from './takeover/certificate.js';
@@ -34,6 +35,7 @@ export async function initSteps(
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
   return [
+    ...(externalEtcd === undefined ? [] : [checkKeys(externalEtcd.namespace, given)]),
     {
       what: 'create the certificates of the cluster',
       run: async () => {
@@ -95,6 +97,13 @@ export async function initSteps(
     },
     { what: 'let other hosts join', run: () => acceptHosts(system) },
   ];
+}
+
+function checkKeys(namespace: string, given: InitOptions): Step {
+  return {
+    what: 'check that this cluster is new to your etcd',
+    run: () => withEtcd([], given, (etcd) => requireOwnKeys(etcd, namespace, given)),
+  };
 }
 
 /** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */

@@ -6,6 +6,8 @@ const name = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/);
 const version = z.string().regex(/^[\d.]+$/);
 /** The client URLs of etcd. Empty if the cluster uses an external etcd, which pgcm did not create. */
 const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
+/** The option `etcd-namespace` of the cluster. Earlier releases omit it. */
+const namespace = z.string().max(1_000).optional();
 
 /** The request that a new host sends to `/join`. */
 export const joinRequest = z.discriminatedUnion('kind', [
@@ -63,6 +65,7 @@ export const databaseAnswer = z.object({
   /** The names and contents of these files instead, if one of the two hosts runs version 0.1.0. */
   files: z.record(innerPath, z.string()),
   endpoints,
+  namespace,
 });
 
 export type DatabaseAnswer = z.infer<typeof databaseAnswer>;
@@ -74,6 +77,7 @@ export const appAnswer = z.object({
   port: z.number().int(),
   passwords: clusterSecrets.shape.passwords.omit({ standby: true }),
   endpoints,
+  namespace,
 });
 
 export type AppAnswer = z.infer<typeof appAnswer>;

@@ -31,6 +31,8 @@ export interface JoinServiceOptions extends EtcdAccess {
   readonly secrets: ClusterSecrets;
   /** The version of etcd on this host. */
   readonly etcdVersion: string;
+  /** The option `etcd-namespace`. */
+  readonly namespace: string;
   readonly tokens: Tokens;
   /** Writes one line to the log. */
   readonly say: (text: string) => void;
@@ -106,7 +108,7 @@ async function admit(
   address: string,
   signal: AbortSignal,
 ): Promise<Answer> {
-  const { authority, secrets, tokens } = options;
+  const { authority, secrets, tokens, namespace } = options;
   const { kind, name, publicKey } = request;
   let tree: ConfigTree = { entries: [], elsewhere: [] };
   await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
@@ -123,7 +125,7 @@ async function admit(
       request.wantsTree === true ? { files: {}, tree } : { files: plainFiles(secrets.place, tree) };
     const body: DatabaseAnswer = {
       ...{ authority: authority.cert, authorityKey: authority.key },
-      ...{ secrets, ...files, endpoints },
+      ...{ secrets, ...files, endpoints, namespace },
     };
     return { text, body };
   }
@@ -136,6 +138,7 @@ async function admit(
     passwords: { proxy, app },
     port: secrets.place.port,
     endpoints,
+    namespace,
   };
   return { text, body };
 }

@@ -16,6 +16,7 @@ import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.
 import { wasRemoved } from './leave.js';
 import { places } from './places.js';
 import { startSupervise, waitForCopy } from './postgres.js';
+import { requireSameNamespace } from './shared-etcd.js';
 import type { Step } from './steps.js';
 import { groupReadable, worldReadable } from './system.js';
 import type { Token } from './tokens.js';
@@ -26,7 +27,7 @@ export interface JoinOptions extends InitOptions {
   readonly token: Token;
 }
 
-export async function askToJoin<T extends { readonly endpoints: readonly string[] }>(
+export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'namespace'>>(
   { via, token, host, system, signal, externalEtcd }: JoinOptions,
   request: object,
   answer: z.ZodType<T>,
@@ -37,6 +38,8 @@ export async function askToJoin<T extends { readonly endpoints: readonly string[
   const body = { ...request, id, secret, name: host.name, publicKey };
   const joined = await ask({ host: via, path: '/join' }, body, answer, { ca }, signal);
   const [needsOwn, hasOwn] = [joined.endpoints.length === 0, externalEtcd !== undefined];
+  if (needsOwn && externalEtcd !== undefined)
+    requireSameNamespace(externalEtcd.namespace, joined.namespace, via);
   if (needsOwn === hasOwn) return joined;
   throw new PgcmError(
     'refused',

@@ -14,22 +14,28 @@ export interface Step {
 
 export interface Screen {
   write(text: string): void;
-  readonly isTerminal: boolean;
+  /** `write` escapes control characters, so only this can erase a line. */
+  readonly terminal?: { control(text: string): void } | undefined;
 }
 
 /** Runs the steps one after the other. After a failure, the administrator can run all steps again. */
 export async function runSteps(steps: readonly Step[], screen: Screen): Promise<void> {
+  const rewrite = (line: string): void => {
+    if (screen.terminal === undefined) return;
+    screen.terminal.control('\r\x1b[K');
+    screen.write(line);
+  };
   for (const [index, step] of steps.entries()) {
     const title = `  ${index + 1}/${steps.length}  ${step.what}`;
     screen.write(title);
     const started = monotonic();
     let shown = '';
     const report = (progress: string): void => {
-      if (screen.isTerminal) screen.write(`\r\x1b[K${title}: ${progress}`);
+      rewrite(`${title}: ${progress}`);
       // If the output is not a terminal, each progress message is printed on a new line. To keep the output short, skip
       // messages in which only the numbers have changed.
       const kind = progress.replace(/\d+/g, '');
-      if (!screen.isTerminal && kind !== shown) screen.write(`\n       ${progress}`);
+      if (screen.terminal === undefined && kind !== shown) screen.write(`\n       ${progress}`);
       shown = kind;
     };
     try {
@@ -38,7 +44,7 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
       screen.write(': failed\n');
       throw error;
     }
-    if (screen.isTerminal) screen.write(`\r\x1b[K${title}`);
+    rewrite(title);
     screen.write(`: done (${((monotonic() - started) / 1_000).toFixed(1)} s)\n`);
   }
 }

@@ -50,7 +50,8 @@ describe('the installation that the README describes', () => {
 
   const sql = (host: ReadmeHost, statement: string): Promise<string> =>
     hosts.check(host, `psql -XAtqc "${statement}" '${connection}'`).then((text) => text.trim());
-  const status = async (host: ReadmeHost): Promise<string> => (await hosts.run(host, 'pgcm status')).stdout;
+  const status = async (host: ReadmeHost): Promise<string> =>
+    (await hosts.run(host, 'pgcm status --verbose')).stdout;
   const isWell = (host: ReadmeHost): Promise<void> =>
     eventually(async () => (await status(host)).includes('All is well.'), {
       ...{ limit: 90_000, every: 500, what: 'pgcm status finds no problem' },

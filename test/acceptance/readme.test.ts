@@ -35,7 +35,8 @@ describe("the README's installation on Debian hosts", () => {
         hosts.check(host, command.replace('…', host === 'app1' ? tokens.app : tokens.database), typed),
       ),
     );
-    const status = await untilWell(hosts, 'app1');
+    assert.match(await untilWell(hosts, 'app1'), /^Clients +4 proxies lead to pg01/m);
+    const { stdout: status } = await hosts.run('app1', 'pgcm status --verbose');
     for (const name of names) assert.match(status, new RegExp(`^${name} +${name} `, 'm'));
   });
 

@@ -50,8 +50,10 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     const { stdout } = await pgcm('status', '--health-check-timeout', '10s');
     // Debian 12's own PgBouncer gets a note. A note stays on one line, so that it can be searched for.
     for (const note of json.notes) assert.match(note, /cannot pool prepared statements/);
-    const lines = stdout.split('\n').filter((line) => !json.notes.includes(line.trim()));
-    for (const line of lines) assert.ok(line.length <= 100, line);
+    const lines = stdout.split('\n').filter((line) => !json.notes.includes(line.replace(/^Note +/, '')));
+    assert.match(stdout, new RegExp(`^All is well\\. ${primary} is the primary`));
+    assert.ok(stdout.trimEnd().split('\n').length <= 12, stdout);
+    for (const line of lines) assert.ok(line.length <= 80, line);
   });
 
   it('status and history show the last switchover', async () => {

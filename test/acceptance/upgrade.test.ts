@@ -198,7 +198,7 @@ describe('an upgrade from the released package, host by host, while clients writ
     await cluster().kill(lost);
     const isReplaced = async (): Promise<boolean> =>
       new RegExp(`^Route .*\\((?!${lost})pg0\\d\\)`, 'm').test(
-        (await cluster().run('app1', 'pgcm status')).stdout,
+        (await cluster().run('app1', 'pgcm status --verbose')).stdout,
       );
     await eventually(isReplaced, { limit: 60_000, every: 200, what: 'another member is the primary' });
     await cluster().start(lost);

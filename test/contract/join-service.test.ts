@@ -52,6 +52,7 @@ describe('the join service, with a real etcd', () => {
         files: {},
       },
       endpoints: site.servers.endpoints,
+      namespace: '',
     });
   });
 

@@ -54,7 +54,7 @@ export class JoinSite {
     authority: Authority,
     identity: Pem,
     servers: EtcdServers,
-    isExternalEtcd: boolean,
+    { isExternalEtcd, namespace }: { readonly isExternalEtcd: boolean; readonly namespace: string },
   ) {
     this.#folder = folder;
     this.#tokens = new Tokens(join(folder, 'tokens'));
@@ -64,7 +64,7 @@ export class JoinSite {
     this.#service = joinService(
       {
         ...{ authority, ...identity, secrets: this.secrets, tokens: this.#tokens },
-        ...{ etcd: this.etcd, etcdVersion: '3.4', isExternalEtcd, log: new FakeLog() },
+        ...{ etcd: this.etcd, etcdVersion: '3.4', isExternalEtcd, namespace, log: new FakeLog() },
         say: (text) => void this.said.push(text),
       },
       forever,
@@ -72,7 +72,7 @@ export class JoinSite {
   }
 
   /** @param address a loopback address that no other test uses, because the port of the join service is fixed */
-  static async start(address: string, isExternalEtcd = false): Promise<JoinSite> {
+  static async start(address: string, isExternalEtcd = false, namespace = ''): Promise<JoinSite> {
     const folder = mkdtempSync(join(tmpdir(), 'pgcm-join-'));
     const authority = await newAuthority(forever);
     const identity = await issue(DATABASE_HOST, authority);
@@ -82,7 +82,10 @@ export class JoinSite {
     };
     const [ca, cert, key] = [file('ca'), file('cert'), file('key')];
     const tls = { ca, serverCert: cert, serverKey: key, clientCert: cert, clientKey: key };
-    const site = new JoinSite(folder, authority, identity, await EtcdServers.start({ tls }), isExternalEtcd);
+    const site = new JoinSite(folder, authority, identity, await EtcdServers.start({ tls }), {
+      isExternalEtcd,
+      namespace,
+    });
     if (!isExternalEtcd) await createUsers(site.etcd, forever);
     await listen(site.#service, address);
     return site;

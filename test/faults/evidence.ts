@@ -44,7 +44,7 @@ export async function evidenceOf(
     parts.push(`== the log of ${service} on ${host}\n${stdout.slice(0, longest)}`);
   }
   const hasPacemaker = cluster.playground.agent !== undefined;
-  const command = hasPacemaker ? ['crm_mon', '-1', '-A', '-f'] : ['pgcm', 'status'];
+  const command = hasPacemaker ? ['crm_mon', '-1', '-A', '-f'] : ['pgcm', 'status', '--verbose'];
   // If this command fails, add its error to the report instead of throwing. Otherwise the logs above would be lost.
   const state = await cluster.run('pg01', ...command).then(({ stdout }) => stdout, messageOf);
   parts.push(`== ${command.join(' ')}\n${state}`);

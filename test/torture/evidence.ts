@@ -36,7 +36,7 @@ export async function collectEvidence(site: Site, folder: string): Promise<void>
       state.push(`== ${node}: ${argv.join(' ')}\n${stdout}${stderr}`);
     };
     await (site.cluster.playground.agent === undefined
-      ? tell('pgcm', 'status')
+      ? tell('pgcm', 'status', '--verbose')
       : tell('crm_mon', '-1', '-A', '-f', '-o'));
     await tell('sh', '-c', 'ETCDCTL_API=3 etcdctl get --prefix /');
     await tell('sh', '-c', '/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/main');

@@ -100,7 +100,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'vip-address': '10.0.0.101',
   remove: 'true',
   hosts: '2',
-  'etcd-namespace': '/site "a"\\',
+  'etcd-namespace': '/pgcm-clusters/shop',
   'etcd-endpoints': 'https://a:2379,https://b:2379',
   'etcd-timeout': '1500ms',
   'etcd-dial-timeout': '4s',
@@ -236,6 +236,12 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'standby-password': 'hunter9',
   'standby-password-file': '',
   'maintenance-mode': 'on',
+  cluster: 'shop',
+  verbose: 'true',
+  watch: 'true',
+  'watch-interval': '2s',
+  all: 'true',
+  'report-file': '/tmp/report.tar.gz',
 };
 
 describe('the options', () => {

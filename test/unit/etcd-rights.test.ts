@@ -32,7 +32,8 @@ describe('the roles in etcd', () => {
       'vip',
     ];
     const likeConfig = ['member', 'restart', 'reload', 'rebuild', 'operations', 'cancel', 'restore'];
-    const users = commandNames.filter((name) => ![...others, ...likeConfig].includes(name));
+    const likeStatus = ['report'];
+    const users = commandNames.filter((name) => ![...others, ...likeConfig, ...likeStatus].includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());
   });
 });

@@ -146,6 +146,7 @@ describe('every option has an effect', () => {
 const readElsewhere = new Set([
   'config-file',
   'log-format',
+  'cluster',
   'etcd-password-file',
   'pgbouncer-password-file',
   'postgres-password-file',

@@ -8,7 +8,10 @@ import { clusterStatus as statusRecord, historyJson, statusJson } from '../../sr
 import { untilAborted } from '../../src/util/deadline.js';
 import type { Sources } from '../../src/checks/observe.js';
 import { clusterStatus, isWell, type ClusterStatus } from '../../src/checks/status.js';
-import { historyText, statusText } from '../../src/cli/text/status.js';
+import { eventsOf } from '../../src/cli/status/events.js';
+import { statusLines } from '../../src/cli/status/layout.js';
+import { plainText } from '../../src/cli/terminal/lines.js';
+import { historyText } from '../../src/cli/text/history.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeHistory, reportOf } from '../fakes/history.js';
@@ -117,6 +120,11 @@ function look(signal = never, more: Partial<Sources> = {}, settle = 0): Promise<
   return clusterStatus(sources, timeouts, () => new Date('2026-01-02T00:10:00Z'), signal);
 }
 
+/** The text of `pgcm status --verbose`. status-layout.test.ts has the tests of the short form. */
+function statusText(status: ClusterStatus): string {
+  return plainText(statusLines(status, { verbose: true, events: eventsOf(status.history, []) }));
+}
+
 describe('the status of a healthy cluster', () => {
   it('shows the role and replication state of every member, and no problems', async () => {
     history.reports = [reportOf('run-0')];
@@ -145,7 +153,7 @@ describe('the status of a healthy cluster', () => {
   it('lists a notice under "Note", and is still well', async () => {
     const checkup = checkupWith({ weakCommits: ['off for the server'] });
     nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { checkup })]));
-    assert.match(statusText(await look()), /\nNote\n.*synchronous_commit is off.*\n\nAll is well\.\n$/);
+    assert.match(statusText(await look()), /^All is well\.[^]*\nNote .*synchronous_commit is off/);
   });
 
   it('does not report commits that wait only for a moment', async () => {
@@ -170,7 +178,7 @@ describe('the status of a healthy cluster', () => {
       ]),
     });
     try {
-      assert.match(statusText(await look()), /^Entitled pg01, pg02 may be promoted$/m);
+      assert.match(statusText(await look()), /^Entitled {2}pg01, pg02 may be promoted$/m);
     } finally {
       entitlements.put(undefined);
     }
@@ -227,12 +235,12 @@ describe('the status of a healthy cluster', () => {
   it('is printed as a table that is at most 100 characters wide', async () => {
     history.reports = [reportOf('run-0')];
     const text = statusText(await look());
-    assert.match(text, /^Route {4}10\.77\.0\.11 \(pg01\), for 3h10m$/m);
-    assert.match(text, /^Lock {5}free$/m);
+    assert.match(text, /^Route {5}10\.77\.0\.11 \(pg01\), for 3h10m$/m);
+    assert.match(text, /^Lock {6}free$/m);
     assert.match(text, /^pg02 +10\.77\.0\.12 +standby +sync +streaming +2 kB +4 +pg02:8080$/m);
     assert.match(text, /^app01 +app01 +10\.77\.0\.11 \(current\) +running +0 +1 of 1$/m);
-    assert.match(text, /^ {2}2026-01-01 00:00:00 +done \(0\) +pg01 -> pg02 +paused for 2\.7 s$/m);
-    assert.match(text, /\nAll is well\.\n$/);
+    assert.match(text, /^ {2}01-01 00:00:00 {2}switchover pg01 -> pg02: done, paused for 2\.7 s$/m);
+    assert.match(text, /^All is well\. pg01 is the primary/);
     for (const line of text.split('\n'))
       assert.ok(line.length <= 100, `this line is longer than 100 characters: ${line}`);
   });
@@ -287,7 +295,7 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
     const status = await look();
     assert.deepEqual(status.wrong, []);
     assert.deepEqual(new Set(status.members.map(({ role }) => role)), new Set(['unknown']));
-    assert.match(statusText(status), /^Route {4}10\.77\.0\.12 \(pg02\)$/m);
+    assert.match(statusText(status), /^Route {5}10\.77\.0\.12 \(pg02\)$/m);
   });
 });
 
@@ -417,14 +425,17 @@ describe('the section "Wrong" of the status', () => {
     for (const name of names) nodes[name] = inspectionOf(name, { manager });
     const status = await look();
     assert.deepEqual(status.wrong, []);
-    assert.match(statusText(status), /^Lock {5}held by switchover run-1 on ops01, pid 4711, for 1d0h$/m);
-    assert.match(statusText(status), /^Moves {4}requested by switchover run-1$/m);
+    assert.match(statusText(status), /^Lock {6}held by switchover run-1 on ops01, pid 4711, for 1d0h$/m);
+    assert.match(statusText(status), /^Moves {5}requested by switchover run-1$/m);
   });
 
   it('is printed with one line for each problem, and without control characters', async () => {
     proxies.put(proxyOf('app01', { error: 'bad\u001b[31m\nthing' }));
     const text = statusText(await look());
-    assert.match(text, /\nWrong\n {2}proxy app01: bad \[31m thing \(see the log of pgcm proxy on app01\)\n$/);
+    assert.match(
+      text,
+      /\nWrong\n {2}proxy app01: bad \[31m thing\n {4}Next: see the log of pgcm proxy on app01\n/,
+    );
   });
 });
 
@@ -450,17 +461,16 @@ describe('the section "Not known" of the status', () => {
     ]);
     assert.equal(status.vanished.length, 0);
     const text = statusText(status);
-    assert.match(text, /^Route {4}not known$/m);
-    assert.match(text, /^Proxies {2}not known$/m);
-    assert.match(text, /^Last failovers {2}not known$/m);
+    assert.match(text, /^Route {5}not known$/m);
+    assert.match(text, /^Clients {3}not known$/m);
     assert.match(text, /^pg01 /m);
-    assert.match(text, /\nNot known\n/);
+    assert.match(text, /\nNot known\n.*the history.*\n {4}Next: .*systemctl status pgcm-etcd/);
     assert.doesNotMatch(text, /All is well/);
   });
 
   it('shows an unreadable lock as "not known" instead of "free"', async () => {
     lock.failure = new PgcmError('unavailable', 'etcd: no member answers');
-    assert.match(statusText(await look()), /^Lock {5}not known$/m);
+    assert.match(statusText(await look()), /^Lock {6}not known$/m);
   });
 
   it('includes the errors that a node hit while inspecting itself', async () => {

@@ -24,7 +24,7 @@ export const notice = maker('notice');
  * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. If
  * pgcm printed the line breaks in this input, the client could forge lines in pgcm's output.
  */
-export function describeFinding({ subject, text, wayOut }: Finding): string {
+export function describeFinding({ subject, text, wayOut }: Omit<Finding, 'weight'>): string {
   const what = subject === '' ? text : `${subject}: ${text}`;
   return oneLine(wayOut === '' ? what : `${what} (${wayOut})`);
 }

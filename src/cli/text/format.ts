@@ -19,9 +19,17 @@ export function plain(text: string): string {
   return plainUpTo(400, text);
 }
 
+/** Long enough for an error of PostgreSQL and the advice that follows it. */
+export const LONGEST_ENTRY = 2_000;
+
 export function plainUpTo(most: number, text: string): string {
   const line = oneLine(text.slice(0, 2.5 * most));
   return line.length > most ? `${line.slice(0, most - 3)}...` : line;
+}
+
+/** Formats a number with its noun, such as `2 problems`. */
+export function counted(count: number, one: string, many: string = `${one}s`): string {
+  return `${count} ${count === 1 ? one : many}`;
 }
 
 /** Formats a size, such as `16 MB`. Returns a dash if the number is not known. */

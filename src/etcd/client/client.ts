@@ -104,6 +104,11 @@ export class Etcd {
     return this.#members.name;
   }
 
+  /** A client for another namespace. Both use the same connections, so closing one closes both. */
+  within(namespace: string): Etcd {
+    return new Etcd(this.#members, new Keyspace(namespace), this.timeout);
+  }
+
   /** A linearizable read: it returns what a majority of the members has stored. */
   async read(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
     return this.#members.repeatable(

@@ -45,7 +45,8 @@ export class Keyspace {
   range(range: Range): { key: Buffer; range_end?: Buffer } {
     if ('key' in range) return { key: this.#key(range.key) };
     const key = this.#key(range.prefix);
-    return { key, range_end: endOfPrefix(key) };
+    // etcd refuses an empty key. The lowest key is a zero byte.
+    return { key: key.length === 0 ? Buffer.from([0]) : key, range_end: endOfPrefix(key) };
   }
 
   txn({ compare, then }: Txn): ITxnRequest {

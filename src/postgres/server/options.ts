@@ -28,3 +28,5 @@ export interface ServerOptions {
   /** Extra parameters for connections between members, as a libpq connection string. */
   readonly standbyConninfo: string;
 }
+
+export const DEFAULT_LOG_FILE = '/var/log/postgresql/postgresql.log';

@@ -1,0 +1,56 @@
+import type { Log } from '../../domain/log.js';
+import type { Etcd } from '../../etcd/client/client.js';
+import { EtcdHistoryStore } from '../../etcd/stores/history-store.js';
+import { EtcdJournal } from '../../etcd/stores/journal.js';
+import { isDenied } from '../../etcd/client/failure.js';
+import { specText } from '../operations/spec-text.js';
+import { coordinationStore } from '../parts.js';
+import { statusLines } from '../status/layout.js';
+import { SETTLE_TIME, type StatusConfig, type StatusReader } from '../status/reader.js';
+import { plainText } from '../terminal/lines.js';
+import { historyJson, statusJson } from '../text/json.js';
+import type { Part } from './parts.js';
+
+export interface ClusterAccess {
+  readonly config: StatusConfig;
+  readonly etcd: Etcd;
+  readonly reader: StatusReader;
+  readonly log: Log;
+}
+
+/** The parts of a report that describe the whole cluster. */
+export function clusterParts(
+  { config, etcd, reader, log }: ClusterAccess,
+  signal: AbortSignal,
+): readonly Part[] {
+  let reading: ReturnType<StatusReader['read']> | undefined;
+  const look = (): ReturnType<StatusReader['read']> => (reading ??= reader.read(SETTLE_TIME, signal));
+  return [
+    {
+      name: 'status.txt',
+      read: () =>
+        look().then(({ status, events }) => plainText(statusLines(status, { verbose: true, events }))),
+    },
+    { name: 'status.json', read: async () => statusJson((await look()).status) },
+    {
+      name: 'history.json',
+      async read() {
+        const listing = await new EtcdHistoryStore(etcd).list(signal);
+        // An etcd role from an earlier release may read only the switchovers.
+        const entries = await new EtcdJournal(etcd).entries(signal).catch((error: unknown) => {
+          if (isDenied(error)) return [];
+          throw error;
+        });
+        return historyJson(listing, entries);
+      },
+    },
+    {
+      name: 'settings/cluster.toml',
+      async read() {
+        const { spec, members } = await coordinationStore(etcd, config, log).read(signal);
+        const names = members.map(({ name }) => name);
+        return spec && specText(spec, names);
+      },
+    },
+  ];
+}

@@ -1,0 +1,92 @@
+import { summarise, type ClusterSummary } from '../../checks/summary.js';
+import type { Config } from '../../config/options.js';
+import { clusterIn } from '../../domain/cluster-name.js';
+import { describeError } from '../../domain/errors.js';
+import type { Log } from '../../domain/log.js';
+import type { Etcd } from '../../etcd/client/client.js';
+import { count, date, flag, JsonRecord, list, object, text } from '../../etcd/stores/json-record.js';
+import { findNamespaces } from '../../etcd/stores/namespaces.js';
+import { coordinationStore, entitlementStore, proxyRegistry, topologyStore } from '../parts.js';
+
+/** Reads what `pgcm status --all` shows. */
+
+export interface ListedCluster {
+  readonly name: string | undefined;
+  readonly namespace: string;
+  /** Undefined if the keys of the cluster could not be read. */
+  readonly summary: Omit<ClusterSummary, 'problems'> | undefined;
+  readonly problems: readonly string[];
+}
+
+export interface ClusterList {
+  readonly takenAt: string;
+  readonly complete: boolean;
+  readonly clusters: readonly ListedCluster[];
+}
+
+type ListConfig = Pick<Config, 'etcd-namespace' | 'etcd-timeout' | 'etcd-postgres-master-key'>;
+
+/** @throws PgcmError if etcd does not answer */
+export async function listClusters(
+  etcd: Etcd,
+  config: ListConfig,
+  log: Log,
+  signal: AbortSignal,
+): Promise<ClusterList> {
+  const { found, isComplete } = await findNamespaces(etcd, config['etcd-namespace'], signal);
+  const read = async (namespace: string): Promise<ListedCluster> => {
+    const [name, own] = [clusterIn(namespace), etcd.within(namespace)];
+    try {
+      const registry = proxyRegistry(own, config, log);
+      const [topology, entitlement, coordination, proxies, seen] = await Promise.all([
+        topologyStore(own, config, log).read(signal),
+        entitlementStore(own, config, log).read(signal),
+        coordinationStore(own, config, log).read(signal),
+        registry.list(signal),
+        registry.seen(signal),
+      ]);
+      const { problems, ...summary } = summarise({ topology, entitlement, coordination, proxies, seen });
+      return { name, namespace, summary, problems };
+    } catch (error) {
+      if (signal.aborted) throw error;
+      return { name, namespace, summary: undefined, problems: [describeError(error)] };
+    }
+  };
+  const clusters = await Promise.all(found.map(read));
+  return { takenAt: new Date().toISOString(), complete: isComplete, clusters };
+}
+
+export function exitStatusOf({ clusters }: ClusterList): number {
+  return clusters.length > 0 && clusters.every(({ problems }) => problems.length === 0) ? 0 : 1;
+}
+
+const cluster = object({
+  name: text(64, 'The value of the option `cluster`. Missing if the cluster has no name.').optional(),
+  namespace: text(1_000, 'The value of the option `etcd-namespace`.'),
+  summary: object({
+    primary: text(256, 'The primary. Missing if no working primary is known.').optional(),
+    members: count('The number of members.'),
+    working: count('How many members work.'),
+    successors: list(
+      text(256, ''),
+      100,
+      'The working standbys that may be promoted. Missing if pgcm does not run PostgreSQL.',
+    ).optional(),
+    proxies: count('The number of registered proxies.'),
+    clients_waiting: count('How many clients wait in all proxies.'),
+  })
+    .optional()
+    .meta({ description: 'Missing if the keys of the cluster could not be read.' }),
+  problems: list(text(2_000, ''), 100, 'The problems that etcd shows.'),
+});
+
+/** The output of `pgcm status --all --json`. */
+export const clusterList = new JsonRecord<ClusterList>(
+  'list of clusters',
+  16_000_000,
+  object({
+    taken_at: date('The time at which the command read the list.'),
+    complete: flag('False if the etcd user may not search all keys, so that clusters may be missing.'),
+    clusters: list(cluster, 10_000, 'The clusters, sorted by their namespace.'),
+  }),
+);

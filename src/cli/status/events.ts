@@ -1,0 +1,44 @@
+import type { JournalEntry } from '../../domain/operation.js';
+import type { SwitchoverReport } from '../../domain/switchover.js';
+import type { Line } from '../terminal/lines.js';
+import { age, formatSpan, plain } from '../text/format.js';
+
+/** A switchover, or an entry of the journal, in one line. */
+export interface ClusterEvent {
+  readonly at: string;
+  readonly text: string;
+}
+
+/** The newest comes first. Returns undefined if nothing could be read. */
+export function eventsOf(
+  reports: readonly SwitchoverReport[] | undefined,
+  entries: readonly JournalEntry[] | undefined,
+): readonly ClusterEvent[] | undefined {
+  if (reports === undefined && entries === undefined) return undefined;
+  return [
+    ...(reports ?? []).map((report) => ({ at: report.startedAt, text: switchoverText(report) })),
+    ...(entries ?? []).map(({ at, text, outcome }) => ({
+      at,
+      text: outcome === undefined ? text : `${text}: ${outcome.result}`,
+    })),
+  ].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+}
+
+function switchoverText({ from, to, outcome, pause }: SwitchoverReport): string {
+  const move = from === undefined || to === undefined ? '' : ` ${from.name} -> ${to.name}`;
+  return `switchover${move}: ${outcome}${pause === 0 ? '' : `, paused for ${formatSpan(pause)}`}`;
+}
+
+export function eventText({ at, text }: ClusterEvent, now: string): string {
+  return `${age(at, now)} ago: ${plain(text)}`;
+}
+
+export function eventLines(events: readonly ClusterEvent[] | undefined): readonly Line[] {
+  if (events === undefined || events.length === 0) return [];
+  return [
+    { text: 'Latest events (UTC)', tone: 'strong' },
+    ...events.map(({ at, text }) => ({
+      text: `  ${new Date(at).toISOString().slice(5, 19).replace('T', ' ')}  ${plain(text)}`,
+    })),
+  ];
+}

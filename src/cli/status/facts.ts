@@ -1,0 +1,89 @@
+import type { ClusterStatus } from '../../checks/status.js';
+import { cut, type Line } from '../terminal/lines.js';
+import { age, counted, LONGEST_ENTRY, plainUpTo } from '../text/format.js';
+import { eventText, type ClusterEvent } from './events.js';
+import { isServing } from './tables.js';
+import { clientsWaiting, waitText } from './verdict.js';
+
+/** The lines with a label below the table of members. */
+
+const WIDTH = 80;
+
+function fact(label: string, text: string): Line {
+  return { text: `${label.padEnd(10)}${plainUpTo(LONGEST_ENTRY, text)}` };
+}
+
+export function mainFacts(status: ClusterStatus): readonly Line[] {
+  const { entitled, lock } = status;
+  return [
+    ...(entitled === undefined ? [] : [fact('Failover', successorsText(entitled, status))]),
+    fact('Clients', clientsText(status)),
+    ...(typeof lock === 'object' ? [fact('Running', holderText(lock, status.takenAt))] : []),
+  ];
+}
+
+export function lastEventFact(events: readonly ClusterEvent[] | undefined, now: string): readonly Line[] {
+  const [last] = events ?? [];
+  return last === undefined ? [] : [cut(fact('Latest', eventText(last, now)), WIDTH)];
+}
+
+export function noteFacts({ notes }: ClusterStatus): readonly Line[] {
+  return notes.map((note) => ({ ...fact('Note', note), tone: 'doubtful' }));
+}
+
+export function verboseFacts(status: ClusterStatus): readonly Line[] {
+  const { lock, request, moves, entitled, certificates } = status;
+  const asked = moves?.length === 0 ? 'none' : `requested by switchover ${moves?.join(', ') ?? ''}`;
+  const [first] = certificates.toSorted((a, b) => (a.expires < b.expires ? -1 : 1));
+  return [
+    fact('Route', routeText(status)),
+    fact(
+      'Lock',
+      typeof lock === 'object' ? `held by ${holderText(lock, status.takenAt)}` : (lock ?? 'not known'),
+    ),
+    ...(typeof request === 'object'
+      ? [fact('Request', `pause request of switchover ${request.id}, phase ${request.phase}`)]
+      : []),
+    fact('Moves', moves === undefined ? 'not known' : asked),
+    ...(entitled === undefined ? [] : [fact('Entitled', `${entitled.join(', ')} may be promoted`)]),
+    ...(first === undefined
+      ? []
+      : [fact('Certs', `valid until ${first.expires.slice(0, 10)} (${first.host})`)]),
+  ];
+}
+
+function successorsText(entitled: readonly string[], { members }: ClusterStatus): string {
+  const successors = entitled.flatMap((name) => {
+    const { online, role } = members.find((member) => member.name === name) ?? {};
+    if (online === false) return [`${name} (offline)`];
+    if (role === 'primary') return [];
+    return [role === 'stopped' ? `${name} (stopped)` : name];
+  });
+  return `${successors.join(' or ') || 'no standby'} may be promoted`;
+}
+
+function clientsText(status: ClusterStatus): string {
+  const { proxies, vanished, route, members } = status;
+  if (proxies === undefined) return 'not known';
+  const all = proxies.length + vanished.length;
+  if (all === 0) return 'no proxy is registered';
+  const waits = waitText(clientsWaiting(status));
+  if (route === undefined) return `${counted(all, 'proxy', 'proxies')}, and ${waits}`;
+  const serving = proxies.filter((proxy) => isServing(proxy, status)).length;
+  const share = `${serving === all ? '' : `${serving} of `}${counted(all, 'proxy', 'proxies')}`;
+  const primary = members.find(({ address }) => address === route.address)?.name ?? route.address;
+  return `${share} ${all === 1 || serving === 1 ? 'leads' : 'lead'} to ${primary}, and ${waits}`;
+}
+
+function routeText({ route, members, takenAt }: ClusterStatus): string {
+  if (route === undefined) return 'not known';
+  const name = members.find(({ address }) => address === route.address)?.name;
+  const since = route.since === undefined ? '' : `, for ${age(route.since, takenAt)}`;
+  return `${route.address}${name === undefined ? '' : ` (${name})`}${since}`;
+}
+
+function holderText({ holder }: Extract<ClusterStatus['lock'], object>, now: string): string {
+  return holder === undefined
+    ? 'an unidentified failover (probably run by pgsql-cluster-manager, the predecessor of pgcm)'
+    : `switchover ${holder.id} on ${holder.host}, pid ${holder.pid}, for ${age(holder.since, now)}`;
+}

@@ -1,0 +1,109 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { summarise, type StoredFacts } from '../../src/checks/summary.js';
+import { externalEtcd } from '../../src/cli/setup.js';
+import type { Loaded } from '../../src/config/load.js';
+import type { OptionName } from '../../src/config/options.js';
+import { showConfig } from '../../src/config/show.js';
+import { parseAddress } from '../../src/domain/address.js';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import { proxyOf } from '../fakes/proxies.js';
+import { load as loadGiven } from '../support/config.js';
+
+describe('the option cluster', () => {
+  const load = (flags: Partial<Record<OptionName, string>>, toml = ''): Promise<Loaded> =>
+    loadGiven({ command: 'init', flags, toml });
+  const namespace = async (...args: Parameters<typeof load>): Promise<string> =>
+    (await load(...args)).config['etcd-namespace'];
+
+  it('stands for a namespace, and the stronger source wins', async () => {
+    assert.equal(await namespace({ cluster: 'shop' }), '/pgcm-clusters/shop');
+    assert.equal(await namespace({ cluster: 'shop' }, 'etcd-namespace = "/a"'), '/pgcm-clusters/shop');
+    assert.equal(await namespace({ 'etcd-namespace': '/a' }, 'cluster = "shop"'), '/a');
+    await assert.rejects(load({ cluster: 'shop', 'etcd-namespace': '/a' }), /both set/);
+  });
+
+  it('survives pgcm show-config', async () => {
+    assert.equal(await namespace({}, showConfig(await load({ cluster: 'shop' }))), '/pgcm-clusters/shop');
+  });
+
+  it('refuses a name whose keys could lie among those of another cluster', async () => {
+    for (const cluster of ['shop/pgcm', '..', 'Shop', '-a', 'a'.repeat(64)])
+      await assert.rejects(load({ cluster }), /--cluster: .* is not a name/);
+  });
+
+  it("is written into the host's configuration as a namespace, and needs the administrator's etcd", async () => {
+    const { config } = await load({ cluster: 'shop', 'etcd-endpoints': 'http://10.0.0.1:2379' });
+    assert.equal(externalEtcd(config)?.settings['etcd-namespace'], '/pgcm-clusters/shop');
+    const alone = await load({ cluster: 'shop' });
+    assert.throws(() => externalEtcd(alone.config), /Add --etcd-endpoints/);
+  });
+});
+
+describe('the summary of a cluster', () => {
+  const names = ['pg01', 'pg02'];
+  const address = parseAddress('10.0.0.1');
+  const reportOf = (name: string): MemberReport => ({
+    ...{ name, state: '', primaryOf: name === 'pg01' ? 1 : 0, streams: name !== 'pg01' },
+    ...{ record: 1, position: 0n, asks: 0, answers: 0, doing: '' },
+  });
+  const record = { system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 };
+  const healthy: StoredFacts = {
+    topology: {
+      ...{ systemIdentifier: '7', timeline: 1, primary: { state: 'up', name: 'pg01', since: '' } },
+      members: names.map((name) => ({
+        name,
+        address,
+        role: 'unknown',
+        syncState: 'unknown',
+        lag: 0,
+        up: true,
+      })),
+    },
+    entitlement: {
+      ...{ kind: 'record', revision: 1n },
+      record: { ...record, entitled: new Map(names.map((name) => [name, 1n])) },
+    },
+    coordination: {
+      members: names.map((name) => ({ name, host: name, address, port: 5432, api: '' })),
+      ...{ reports: names.map(reportOf), maintenance: false },
+    },
+    proxies: { proxies: [proxyOf('app1')], problems: [] },
+    seen: [{ id: 'app1', host: 'app1', since: '' }],
+  };
+  const problems = (change: Partial<StoredFacts['coordination']>, more: Partial<StoredFacts> = {}): string =>
+    summarise({ ...healthy, coordination: { ...healthy.coordination, ...change }, ...more }).problems.join(
+      '; ',
+    );
+
+  it('has no problem if a standby could take over', () => {
+    assert.deepEqual(summarise(healthy), {
+      ...{ primary: 'pg01', members: 2, working: 2, successors: ['pg02'] },
+      ...{ proxies: 1, clientsWaiting: 0, problems: [] },
+    });
+  });
+
+  it('does not trust the topology that dead hosts have left', () => {
+    assert.match(
+      problems({ reports: [] }),
+      /^no working primary is known; .*do not report: pg01, pg02; no standby/,
+    );
+  });
+
+  it('names what prevents a failover, and the proxies in trouble', () => {
+    const unfit = [reportOf('pg01'), { ...reportOf('pg02'), unfit: 'a full disk' }];
+    assert.equal(problems({ reports: unfit }), 'no standby could take over');
+    assert.match(problems({ maintenance: true }), /^maintenance mode is on/);
+    assert.match(
+      problems({}, { proxies: { proxies: [], problems: [] } }),
+      /do not serve their clients: app1$/,
+    );
+  });
+
+  it('uses the topology if another cluster manager runs PostgreSQL', () => {
+    assert.equal(
+      problems({ members: [], reports: [] }, { entitlement: { kind: 'missing', revision: 0n } }),
+      '',
+    );
+  });
+});

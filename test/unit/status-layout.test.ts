@@ -1,0 +1,157 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { MemberStatus } from '../../src/checks/members.js';
+import type { ClusterStatus, Problem } from '../../src/checks/status.js';
+import { eventsOf } from '../../src/cli/status/events.js';
+import { statusLines } from '../../src/cli/status/layout.js';
+import { plainText } from '../../src/cli/terminal/lines.js';
+import { parseAddress } from '../../src/domain/address.js';
+import type { JournalEntry } from '../../src/domain/operation.js';
+import { reportOf } from '../fakes/history.js';
+import { proxyOf } from '../fakes/proxies.js';
+
+const standby = { role: 'standby', online: true, streaming: true, lag: 0, timeline: 4 } as const;
+const at = (number: number): Pick<MemberStatus, 'name' | 'address' | 'api'> => ({
+  ...{ name: `pg0${number}`, address: `10.77.0.1${number}`, api: `10.77.0.1${number}:8080` },
+});
+const pg01: MemberStatus = {
+  ...{ ...at(1), ...standby },
+  ...{ role: 'primary', syncState: 'unknown', streaming: undefined, lag: undefined },
+};
+const pg02: MemberStatus = { ...at(2), ...standby, syncState: 'sync' };
+const pg03: MemberStatus = { ...at(3), ...standby, syncState: 'async' };
+
+const healthy: ClusterStatus = {
+  ...{ takenAt: '2026-01-01T03:10:00Z', wrong: [], unknown: [], problems: [], gaps: [], notes: [] },
+  route: { address: parseAddress('10.77.0.11'), revision: 1n, since: '2026-01-01T00:00:00Z' },
+  members: [pg01, pg02, pg03],
+  proxies: ['pg01', 'pg02', 'pg03', 'app1'].map((id) => proxyOf(id)),
+  ...{ vanished: [], lock: 'free', request: 'none', moves: [], entitled: ['pg01', 'pg02'], obstacles: [] },
+  doing: [pg01, pg02, pg03].map(({ name, role }) => ({ member: name, text: `this member is a ${role}` })),
+  certificates: [{ host: 'pg01', expires: '2027-01-01T00:00:00Z' }],
+  history: [reportOf('a')],
+};
+
+const wrong = (problems: readonly Problem[]): Partial<ClusterStatus> => ({
+  problems,
+  wrong: problems.map(({ text }) => text),
+});
+
+function shown(change: Partial<ClusterStatus> = {}, verbose = false, entries: JournalEntry[] = []): string {
+  const status = { ...healthy, ...change };
+  return plainText(statusLines(status, { verbose, events: eventsOf(status.history, entries) }));
+}
+
+describe('the text of pgcm status', () => {
+  it('for a healthy cluster is the verdict, the members and three facts', () => {
+    assert.equal(
+      shown(),
+      `All is well. pg01 is the primary, and a failover would work.
+
+MEMBER  ADDRESS     ROLE     SYNC   WAL        LAG
+pg01    10.77.0.11  primary  -      -          -
+pg02    10.77.0.12  standby  sync   streaming  0 B
+pg03    10.77.0.13  standby  async  streaming  0 B
+
+Failover  pg02 may be promoted
+Clients   4 proxies lead to pg01, and no client waits
+Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
+`,
+    );
+  });
+
+  it('fits into twelve lines of 80 columns, also with five members, 1,000 proxies and a long event', () => {
+    const failover: JournalEntry = {
+      ...{ id: 'x', at: '2026-01-01T03:00:00Z', kind: 'failover', by: '', elapsed: 1, outcome: undefined },
+      text: `pg01 has replaced pg02${', which was lost'.repeat(20)}`,
+    };
+    const members = [pg01, pg02, pg03, { ...pg03, ...at(4) }, { ...pg03, ...at(5) }];
+    const proxies = Array.from({ length: 1_000 }, (_, number) => proxyOf(`app${number}`));
+    const lines = shown({ members, proxies }, false, [failover]).trimEnd().split('\n');
+    assert.ok(lines.length <= 12 && lines.every(({ length }) => length <= 80), lines.join('\n'));
+    assert.match(lines.at(-1) ?? '', /^Latest {4}10m0s ago: pg01 has replaced pg02.*\.\.\.$/);
+  });
+
+  it('with --verbose has the rest', () => {
+    const text = shown({}, true);
+    for (const part of [
+      /^pg02 .* 4 +10\.77\.0\.12:8080$/m,
+      /^Route +10\.77\.0\.11 \(pg01\), for 3h10m$/m,
+      /^Certs +valid until 2027-01-01 \(pg01\)$/m,
+      /^ {2}pg03 {2}this member is a standby$/m,
+      /^app1 +app1 +10\.77\.0\.11 \(current\) +running/m,
+      /^ {2}01-01 00:00:00 {2}switchover pg01 -> pg02: done/m,
+    ])
+      assert.match(text, part);
+  });
+
+  it('for a lost primary says who waits, who may be promoted, and what to do', () => {
+    const text = shown({
+      members: [{ ...pg01, online: false, role: 'unknown' }, { ...pg02, role: 'stopped' }, pg03],
+      proxies: [proxyOf('app1', { hold: { kind: 'held', why: '' }, clientsWaiting: 12 }), proxyOf('app2')],
+      ...wrong([{ kind: 'member-down', subject: 'pg01', text: 'is offline', wayOut: 'run: this' }]),
+    });
+    assert.match(text, /^Not well: 1 problem\. pgcm sees no primary, and 12 clients wait\.\n/);
+    assert.match(text, /^Failover {2}pg01 \(offline\) or pg02 \(stopped\) may be promoted$/m);
+    assert.match(text, /^Clients {3}1 of 2 proxies leads to pg01, and 12 clients wait$/m);
+    assert.match(text, /\nWrong\n {2}pg01: is offline\n {4}Next: run: this\n/);
+    assert.match(text, /^ {2}pg03 {2}this member is a standby$/m);
+    assert.match(text, /^app1 .*held: no primary +12 /m);
+    assert.doesNotMatch(text, /^app2 /m);
+  });
+
+  it('claims no more about the primary than is known', () => {
+    const first = (change: Partial<ClusterStatus>): string | undefined => shown(change).split('\n')[0];
+    const unknown = ['no answer'];
+    assert.equal(
+      first({ unknown, members: [{ ...pg01, online: undefined }] }),
+      'Not sure: some checks got no answer. The last known primary is pg01.',
+    );
+    assert.match(
+      first({ unknown, members: [{ ...pg01, online: false }] }) ?? '',
+      /The primary pg01 is offline/,
+    );
+    assert.match(
+      first({ unknown, members: [pg01, { ...pg01, ...at(2) }] }) ?? '',
+      /pg01 and pg02 claim to be/,
+    );
+    const lock = { key: '/master/1', revision: 1n, holder: undefined } as ClusterStatus['lock'];
+    assert.equal(first({ lock }), 'All is well. pg01 is the primary, and a switchover is running.');
+  });
+
+  it('stays short if 1,000 proxies have the same problem, and hides no other problem', () => {
+    const ids = Array.from({ length: 1_000 }, (_, number) => `app${number}`);
+    const change = {
+      proxies: ids.map((id) => proxyOf(id, { hold: { kind: 'held', why: '' } })),
+      ...wrong([
+        ...ids.map((id) => ({
+          kind: 'held',
+          subject: `proxy ${id}`,
+          text: 'holds',
+          wayOut: 'start a primary',
+        })),
+        { kind: 'error', subject: 'proxy app999', text: 'has no template', wayOut: '' },
+      ]),
+    };
+    const text = shown(change);
+    assert.ok(text.split('\n').length < 35, text);
+    assert.match(
+      text,
+      /proxy app2: holds\n {4}Next: start a primary\n {2}proxy app999: has no template\n {2}and 997 more/,
+    );
+    assert.match(text, /^and 995 more: pgcm status --verbose$/m);
+    assert.equal(shown(change, true).match(/: holds$/gm)?.length, 1_000);
+  });
+
+  it('lets no name or message forge a line', () => {
+    const evil = 'x\nAll is well.\x1b[2J';
+    const text = shown({
+      ...{ members: [{ ...pg01, name: evil }], entitled: [evil, `${evil}2`], notes: [evil] },
+      ...{ doing: [{ member: evil, text: evil }], proxies: [proxyOf(evil, { route: undefined })] },
+      ...wrong([{ kind: 'x', subject: evil, text: evil, wayOut: evil }]),
+      history: [reportOf('a', { outcome: evil })],
+    });
+    assert.doesNotMatch(text, /^All is well/m);
+    assert.ok(!text.includes('\x1b'));
+  });
+});

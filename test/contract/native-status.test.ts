@@ -107,7 +107,7 @@ describe('looking at a real cluster', () => {
     await old.crash();
     const { name } = await cluster.primary(old);
     await terminal.shows(
-      new RegExp(`^Not well.* ${name} is the primary[^]*Latest events.*\\n.*${name}.*${old.name}`),
+      new RegExp(`^Not well.* ${name} is the primary[^]*Latest events[^]*${name} has replaced ${old.name}`),
     );
 
     terminal.press('q');

@@ -87,7 +87,11 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
 
   it('for a lost primary says who waits, who may be promoted, and what to do', () => {
     const text = shown({
-      members: [{ ...pg01, online: false, role: 'unknown' }, { ...pg02, role: 'stopped' }, pg03],
+      members: [
+        { ...pg01, online: false, role: 'unknown', timeline: undefined },
+        { ...pg02, role: 'stopped' },
+        pg03,
+      ],
       proxies: [proxyOf('app1', { hold: { kind: 'held', why: '' }, clientsWaiting: 12 }), proxyOf('app2')],
       ...wrong([{ kind: 'member-down', subject: 'pg01', text: 'is offline', wayOut: 'run: this' }]),
     });
@@ -114,6 +118,11 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.match(
       first({ unknown, members: [pg01, { ...pg01, ...at(2) }] }) ?? '',
       /pg01 and pg02 claim to be/,
+    );
+    const withoutEtcd = [pg01, pg02].map((one) => ({ ...one, role: 'unknown', online: undefined }) as const);
+    assert.match(
+      first({ unknown, members: withoutEtcd }) ?? '',
+      /\. PostgreSQL runs as a primary on pg01\.$/,
     );
     const lock = { key: '/master/1', revision: 1n, holder: undefined } as ClusterStatus['lock'];
     assert.equal(first({ lock }), 'All is well. pg01 is the primary, and a switchover is running.');

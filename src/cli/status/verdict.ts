@@ -19,7 +19,14 @@ export function verdict(status: ClusterStatus): Line {
 function aboutPrimary({ members }: ClusterStatus): string {
   const primaries = members.filter(({ role }) => role === 'primary');
   const [first, second] = primaries;
-  if (first === undefined) return 'pgcm sees no primary';
+  if (first === undefined) {
+    // Without etcd, no role is known. But only a server that is not in recovery has a timeline and no `streaming`.
+    const writers = members.filter(
+      ({ timeline, streaming }) => timeline !== undefined && streaming === undefined,
+    );
+    const names = writers.map(({ name }) => name).join(' and ');
+    return names === '' ? 'pgcm sees no primary' : `PostgreSQL runs as a primary on ${names}`;
+  }
   if (second !== undefined)
     return `${primaries.map(({ name }) => name).join(' and ')} claim to be the primary`;
   if (first.online === undefined) return `The last known primary is ${first.name}`;

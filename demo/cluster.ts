@@ -19,7 +19,7 @@ import type { Programs } from './programs.js';
  * The demo avoids the usual ports, because this machine may already run PostgreSQL, PgBouncer or etcd. If one of them
  * listens on all addresses, the demo cannot use that port, even on its own loopback addresses.
  */
-const ports = { postgres: 25432, pgbouncer: 26432, api: 28080, etcd: 22379, etcdPeer: 22380 } as const;
+const ports = { postgres: 25432, pgbouncer: 26432, api: 28080, http: 28632, etcd: 22379, etcdPeer: 22380 } as const;
 
 const hosts = [...databaseHosts, 'app01', 'etcd'] as const;
 type Host = (typeof hosts)[number];
@@ -135,6 +135,11 @@ export class Cluster {
     return { host: this.#addressOf('app01'), port: ports.pgbouncer, password: this.#password };
   }
 
+  /** The address of the web page. Every database host serves the same. */
+  get page(): string {
+    return `http://${this.#addressOf('pg01')}:${ports.http}/`;
+  }
+
   /** Runs a query through PgBouncer. */
   askAsClient(sql: string): Promise<readonly Row[]> {
     return this.#query({ ...this.pgbouncer, user: 'app', database: 'app' }, sql);
@@ -220,6 +225,7 @@ export class Cluster {
       'member-name': host,
       'member-address': address,
       'bind-address': `${address}:${ports.api}`,
+      'http-address': `${address}:${ports.http}`,
       'postgres-data-dir': this.#path(host, 'data'),
       'postgres-config-file': this.#path(host, 'postgresql.conf'),
       'postgres-log-file': this.#path(host, 'postgresql.log'),

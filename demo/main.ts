@@ -16,7 +16,7 @@ The demo needs no root. If PostgreSQL, etcd or PgBouncer is missing, the demo do
 installs nothing.
 
 Options
-  --keep         keep the cluster, and show commands that you can try
+  --keep         keep the cluster, and show the address of its web page and commands that you can try
   --pacemaker    show a switchover in a Pacemaker cluster instead; needs root.
                  To list the options of that demo, run: npm run demo -- --pacemaker --help
   --help         show this text
@@ -119,7 +119,11 @@ function show(experience: Experience, tell: Tell): Experience {
 async function explain(cluster: Cluster): Promise<void> {
   const { folder } = cluster;
   const primary = await cluster.primary();
-  console.log(`The cluster keeps running. Try these commands:
+  console.log(`The cluster keeps running. Watch it in a browser on this machine:
+
+    ${cluster.page}
+
+Try these commands:
 
     ${folder}/pgcm status           # the members, and what is wrong
     ${folder}/pgcm failover         # moves the primary

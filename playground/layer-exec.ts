@@ -22,7 +22,7 @@ import { chooseRelease } from './release.js';
 const handedOn = /^(CI|NODE_OPTIONS|FORCE_COLOR|NO_COLOR|TERM|PGCM_.*)$/;
 
 interface LayerUse {
-  /** The environment of the caller. The variable PGCM_RELEASE selects the Debian release. */
+  /** The environment of the caller. PGCM_RELEASE selects the Debian release, and PGCM_PACKAGES a list of more packages. */
   readonly environment: NodeJS.ProcessEnv;
   readonly log: (line: string) => void;
   readonly signal: AbortSignal;
@@ -121,7 +121,8 @@ async function withLayer<T>(
   const paths = playgroundPaths(`layer-${process.pid}`, use.environment);
   makePrivate(paths.logs);
   try {
-    const layer = await ensureLayer({ ...use, release, cache: cacheRoot(use.environment), paths });
+    const packages = use.environment['PGCM_PACKAGES'];
+    const layer = await ensureLayer({ ...use, release, packages, cache: cacheRoot(use.environment), paths });
     try {
       return await action(layer, paths);
     } finally {

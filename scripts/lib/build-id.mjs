@@ -14,7 +14,7 @@ export function filesBesideCode(checkout) {
 
 /** Two checkouts with the same program get the same id, wherever they are. */
 export function buildId(checkout) {
-  const code = filesBelow(join(checkout, 'dist', 'pgcm')).filter((file) => file.endsWith('.js'));
+  const code = filesBelow(join(checkout, 'dist', 'pgcm')).filter((file) => /\.(js|css|html|svg)$/.test(file));
   const sum = createHash('sha256');
   for (const file of [...code, ...filesBesideCode(checkout)]) {
     const content = readFileSync(file);

@@ -7,6 +7,7 @@ import { join, relative } from 'node:path';
 import { build } from 'rolldown';
 import { libraryList, licenceTexts } from '../package/modules.mjs';
 import { buildId } from './build-id.mjs';
+import { bundlePage } from './bundle-page.mjs';
 import { inRepository, repository } from './checkout.mjs';
 
 const [checkout = repository] = process.argv.slice(2);
@@ -16,7 +17,7 @@ const fileOf = (module) => `libraries/${library.exec(module)[1].replace('/', '-'
 
 const { output } = await build({
   cwd: checkout,
-  input: 'dist/src/main.js',
+  input: ['dist/src/main.js', 'dist/src/cli/web-collector.js'],
   platform: 'node',
   logLevel: 'warn',
   output: {
@@ -27,7 +28,10 @@ const { output } = await build({
   },
 });
 cpSync(inRepository('node_modules/etcd3/proto'), join(target, 'etcd'), { recursive: true });
-const modules = output.flatMap(({ moduleIds = [] }) => moduleIds.map((module) => relative(checkout, module)));
+const modules = [
+  ...output.flatMap(({ moduleIds = [] }) => moduleIds.map((module) => relative(checkout, module))),
+  ...(await bundlePage(join(target, 'web'))),
+];
 const folders = new Set(modules.flatMap((module) => library.exec(module)?.[0] ?? []));
 writeFileSync(join(checkout, libraryList), `${JSON.stringify([...folders].sort())}\n`);
 writeFileSync(join(target, 'LICENSES.txt'), licenceTexts(checkout));

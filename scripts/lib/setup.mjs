@@ -53,13 +53,17 @@ function dependencies(loud) {
 
 function build(loud) {
   const stamp = inRepository('dist', '.pgcm-built');
-  const typescript = sources.flatMap((folder) => filesBelow(inRepository(folder))).filter(isTypeScript);
+  const ofBrowser = filesBelow(inRepository('src/web/browser'));
+  const typescript = sources
+    .flatMap((folder) => filesBelow(inRepository(folder)))
+    .filter((file) => isTypeScript(file) && !ofBrowser.includes(file));
   const inputs = [
     ...['tsconfig.json', 'package-lock.json'].map((file) => inRepository(file)),
-    ...['bundle.mjs', 'build-id.mjs'].map((file) => inRepository('scripts', 'lib', file)),
+    ...['bundle.mjs', 'bundle-page.mjs', 'build-id.mjs'].map((file) => inRepository('scripts', 'lib', file)),
     inRepository('scripts', 'package', 'modules.mjs'),
     ...filesBesideCode(repository),
     ...typescript,
+    ...ofBrowser,
   ];
   const wanted = hashOf(inputs, process.version);
   if (stampIs(stamp, wanted)) {
@@ -75,8 +79,10 @@ function build(loud) {
     }
     // tsc emits output even if there are type errors. So only the stamp file, written last, marks a build as
     // successful.
-    const status = node([inRepository('node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json']);
-    if (status !== 0) throw new Problem(`the code does not compile: tsc exited with status ${status}`);
+    for (const project of ['tsconfig.json', 'src/web/browser']) {
+      const status = node([inRepository('node_modules', 'typescript', 'bin', 'tsc'), '-p', project]);
+      if (status !== 0) throw new Problem(`the code does not compile: tsc exited with status ${status}`);
+    }
     removeStale(typescript);
     const bundled = node([inRepository('scripts', 'lib', 'bundle.mjs')]);
     if (bundled !== 0)

@@ -46,6 +46,7 @@ const sources = [
   'scripts/package',
   'systemd',
   'templates',
+  'monitoring',
 ];
 const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'README.md', 'package.json', 'package-lock.json'];
 

@@ -31,13 +31,14 @@ export function addProgram(target) {
   return librariesInProgram();
 }
 
-/** Adds /usr/bin/pgcm, the systemd units, the system users and the resource agent. */
+/** Adds /usr/bin/pgcm, the systemd units, the system users, the resource agent, the alert rules and the dashboard. */
 export function addSystemFiles(root) {
   const units = readdirSync(inRepository('systemd'));
   const copies = {
     'package/pgcm': 'usr/bin/pgcm',
     'package/sysusers.conf': 'usr/lib/sysusers.d/pgcm.conf',
     'package/lintian-overrides': 'usr/share/lintian/overrides/pgcm',
+    monitoring: 'usr/share/pgcm/monitoring',
     'agent/postgresql': 'usr/lib/ocf/resource.d/pgcm/postgresql',
     ...Object.fromEntries(
       units.map((name) => [
@@ -46,7 +47,7 @@ export function addSystemFiles(root) {
       ]),
     ),
   };
-  for (const [from, to] of Object.entries(copies)) cpSync(inRepository(from), join(root, to));
+  for (const [from, to] of Object.entries(copies)) cpSync(inRepository(from), join(root, to), { recursive: true });
 }
 
 export function addDocuments(root, { version, date, parts, texts }) {

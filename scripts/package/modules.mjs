@@ -27,7 +27,7 @@ export function licenceTexts(checkout) {
   const sections = librariesInProgram(checkout).map(({ name, licence, texts }) =>
     [`== ${name} (${licence})`, ...texts.map((path) => readFileSync(path, 'utf8').trim())].join('\n\n'),
   );
-  return `${['The folder libraries/ contains these npm packages.', ...sections].join('\n\n')}\n`;
+  return `${['The folders libraries/ and web/ contain these npm packages.', ...sections].join('\n\n')}\n`;
 }
 
 /** Lists the files of a package. Skips nested packages, because they are listed separately. */

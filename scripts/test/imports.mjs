@@ -25,6 +25,7 @@ const layers = {
   operations: ['domain', 'util'],
   backup: ['domain', 'util', 'postgres'],
   proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
+  web: ['domain', 'util', 'checks', 'switchover/report.js', 'telemetry/http-server.js'],
   vip: ['domain', 'util', 'config', 'etcd', 'setup'],
   setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server'],
 };

@@ -103,8 +103,10 @@ const sameOnEveryRelease = new RegExp(
     'http-server',
     'init.*',
     'join-(service|files)',
+    'monitoring-.*',
     'native-.*',
     'route-probe',
+    'web-.*',
   ].join('|')})$`,
 );
 

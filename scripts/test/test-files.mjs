@@ -108,6 +108,11 @@ function needsMachineAlone(file) {
   return /^export const needsMachineAlone =/m.test(textOf(file));
 }
 
+/** A file can export `needsPackages`: the path of a list of Debian packages. It then runs in a layer that has them too. */
+function packagesOf(file) {
+  return /^export const needsPackages = '(.+)'/m.exec(textOf(file))?.[1];
+}
+
 function textOf(file) {
   return readFileSync(file, 'utf8');
 }
@@ -143,6 +148,7 @@ async function runOne(kind, file, folder, { stage, namePattern, isAlone, signal,
       environment: {
         ...process.env,
         ...environment,
+        PGCM_PACKAGES: packagesOf(file),
         ...(usesPlayground ? { PGCM_PLAYGROUND_DIR: folder, PGCM_TEST_SHARED: sharedPlayground } : {}),
       },
     });

@@ -31,6 +31,7 @@ import {
   type Source,
 } from '../telemetry/process-metrics.js';
 import { httpEndpoint } from './http.js';
+import type { WebPage } from './web-page.js';
 
 export interface SuperviseHttpParts {
   readonly config: Pick<
@@ -46,6 +47,7 @@ export interface SuperviseHttpParts {
   readonly log: Log;
   readonly bouncers: readonly Bouncer[];
   readonly daemon: SuperviseDaemon;
+  readonly web: WebPage;
 }
 
 export interface SuperviseHttp {
@@ -66,14 +68,14 @@ export interface RemoteHttpParts extends Omit<
  * so endpoints such as /primary and /replica do not exist.
  */
 export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
-  const { config, etcd, vitals, version, log, daemon } = parts;
+  const { config, etcd, vitals, version, log, daemon, web } = parts;
   const { cluster, publisher, janitor } = daemon;
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
   const checkups = new CheckupWatch({ alarms: etcdAlarms(etcd), etcdTimeout: config['etcd-timeout'] });
   const server = httpEndpoint({
     daemon: 'supervise',
     address: config['http-address'],
-    pages: [],
+    pages: web.pages,
     vitals,
     ready: () => clusterReady(publisher.published, cluster),
     metrics: remoteMetricsOf({
@@ -90,7 +92,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,
   });
-  return server && { services: [server, history, checkups], listening: server.listening };
+  return server && { services: [server, history, checkups, ...web.services], listening: server.listening };
 }
 
 /**
@@ -98,7 +100,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
  * the option `http-address` is `off`.
  */
 export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefined {
-  const { config, etcd, vitals, version, log, bouncers, daemon } = parts;
+  const { config, etcd, vitals, version, log, bouncers, daemon, web } = parts;
   const { cluster, publisher, monitor: postgres, replication, janitor, keeper } = daemon;
   const mostLag = config['max-replica-lag'];
   const reached = new BouncerWatch({ bouncers, timeout: config['pgbouncer-timeout'] });
@@ -117,6 +119,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
       ['/replica', lagPage(mostLag, (lag) => answers.replica(lag))],
       ['/sync', lagPage(mostLag, (lag) => answers.sync(lag))],
       ['/read-only', lagPage(mostLag, (lag) => answers.readOnly(lag))],
+      ...web.pages,
     ],
     vitals,
     ready: () => answers.ready(),
@@ -129,7 +132,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,
   });
-  return server && { services: [server, reached, history, checkups], listening: server.listening };
+  return server && { services: [server, reached, history, checkups, ...web.services], listening: server.listening };
 }
 
 export interface SuperviseMetricsParts extends SuperviseMetricsSources {

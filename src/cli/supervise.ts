@@ -42,6 +42,7 @@ import {
 } from './parts.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './supervise-http.js';
 import { buildId, version } from './version.js';
+import { webPage } from './web-page.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -138,6 +139,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
   const http = superviseHttp({
     ...{ config, etcd, history, vitals, log, bouncers, daemon },
     local: { doctor, report },
+    web: webPage(config, await buildId(), log),
     version: await version(signal),
     certificates: certificatesOf(opened),
   });
@@ -179,6 +181,7 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
   const http = remoteHttp({
     ...{ config, etcd, log, daemon, vitals: common.vitals },
     history: new EtcdHistoryStore(etcd),
+    web: webPage(config, given.build, log),
     version: await version(signal),
     certificates: certificatesOf(opened),
   });

@@ -88,6 +88,15 @@ export function hostText(empty: 'allowed' | 'refused'): Kind<string> {
   return addressKind('HOST', (value) => refusedHost(value.replace(/:\d+$/, ''), value), empty);
 }
 
+/** A host name without a port. */
+export function hostName(): Kind<string> {
+  return addressKind('NAME', (value) =>
+    /^[\w-]+(\.[\w-]+)*$/.test(value)
+      ? undefined
+      : `${quote(value)} is not a host name: write it without http:// and without a port, such as db.example.com`,
+  );
+}
+
 /** The URL of an etcd server, such as `https://etcd1:2379`. Without a scheme, http is used. */
 export function etcdEndpoint(): Kind<string> {
   return addressKind('URL', (value) =>

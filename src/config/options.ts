@@ -20,6 +20,7 @@ import {
 import {
   bindAddress,
   etcdEndpoint,
+  hostName,
   hostText,
   hostPort,
   httpAddress,
@@ -542,9 +543,30 @@ export const options = {
     default: '127.0.0.1',
     commands: daemons,
     explain:
-      'Where health checks and metrics are served over HTTP, without authentication. The value "off" ' +
-      'disables health checks and metrics. If you give no port, pgcm supervise uses 8632 and pgcm proxy ' +
+      'Where health checks, metrics and the web page are served over HTTP, without authentication. The value "off" ' +
+      'disables them. If you give no port, pgcm supervise uses 8632 and pgcm proxy ' +
       'uses 8633. So leave out the port if both daemons read the same configuration file.',
+  }),
+  'web-page': option({
+    kind: boolean(),
+    default: true,
+    commands: ['supervise'],
+    explain: 'Serves a read-only web page about the cluster at http-address (docs/web-page.md).',
+  }),
+  'web-page-hosts': option({
+    kind: list(hostName(), { distinct: true, empty: 'allowed' }),
+    default: [],
+    commands: ['supervise'],
+    explain:
+      'More names under which browsers may open the web page. IP addresses, localhost, the name of this host ' +
+      'and the name in http-address always work.',
+  }),
+  'web-page-queries': option({
+    kind: boolean(),
+    default: false,
+    commands: ['supervise'],
+    explain:
+      'Shows the text of SQL statements to all viewers of the web page. Otherwise, only viewers on this host see it.',
   }),
 
   // The cluster manager and PostgreSQL
@@ -1027,7 +1049,7 @@ export const options = {
   'failover-api-endpoints': option({
     kind: list(hostPort(), { distinct: true }),
     default: ['pg01:8080', 'pg02:8080', 'pg03:8080'],
-    commands: ['failover', 'cleanup', ...looking],
+    commands: ['supervise', 'failover', 'cleanup', ...looking],
     explain:
       'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
       'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
@@ -1038,9 +1060,9 @@ export const options = {
   'health-check-timeout': option({
     kind: duration(),
     default: 2_000,
-    commands: ['failover', ...looking],
+    commands: ['supervise', 'failover', ...looking],
     explain:
-      'How long each node may take to answer the checks of pgcm failover or pgcm status. Clients are not ' +
+      'How long each node may take to answer the checks of pgcm failover, pgcm status or the web page. Clients are not ' +
       'paused during these checks.',
   }),
   'lock-timeout': option({

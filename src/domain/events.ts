@@ -13,6 +13,7 @@ export const events = {
   serverInsecure: 'server.insecure',
   serverRequest: 'server.request',
   serverChange: 'server.change',
+  webPageError: 'web_page.error',
   certificatesLoaded: 'certificates.loaded',
   certificatesError: 'certificates.error',
   shutdownStart: 'shutdown.start',

@@ -13,7 +13,8 @@ export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
 export const etcdRights = {
   supervise: {
     readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
-    read: ['lock', 'history', 'repositories'],
+    // Only the web page reads the last three.
+    read: ['lock', 'history', 'repositories', 'proxies', 'proxiesSeen', 'request'],
   },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
   failover: {

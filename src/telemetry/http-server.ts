@@ -1,4 +1,4 @@
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
@@ -13,10 +13,16 @@ export interface Reply {
   readonly status: number;
   readonly type: string;
   readonly body: string;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+export interface Caller {
+  readonly address: string;
+  readonly headers: IncomingHttpHeaders;
 }
 
 /** The handler for one URL path. It answers from data that is already in memory. */
-export type Page = (query: URLSearchParams) => Reply | Promise<Reply>;
+export type Page = (query: URLSearchParams, caller: Caller) => Reply | Promise<Reply>;
 
 export interface HttpServerOptions {
   /** The value of the option http-address. Used only in messages. */
@@ -133,7 +139,8 @@ async function replyTo(request: IncomingMessage, pages: ReadonlyMap<string, Page
   const page = pages.get(path);
   if (page === undefined)
     return plain(404, `this path does not exist; use one of ${[...pages.keys()].join(', ')}`);
-  return await page(query === undefined ? NO_QUERY : new URLSearchParams(query));
+  const caller = { address: request.socket.remoteAddress ?? '', headers };
+  return await page(query === undefined ? NO_QUERY : new URLSearchParams(query), caller);
 }
 
 function pathOf({ url = '/' }: IncomingMessage): {
@@ -144,10 +151,12 @@ function pathOf({ url = '/' }: IncomingMessage): {
   return { path, query };
 }
 
-function send(request: IncomingMessage, response: ServerResponse, { status, type, body }: Reply): void {
+function send(request: IncomingMessage, response: ServerResponse, reply: Reply): void {
+  const { status, type, body, headers } = reply;
   if (response.destroyed || response.headersSent) return;
   const kept = status < 400 || status === 503;
   response.writeHead(status, {
+    ...headers,
     'content-type': type,
     'content-length': Buffer.byteLength(body),
     'cache-control': 'no-store',

@@ -64,6 +64,9 @@ describe('npm run demo', () => {
       execFileSync(`${folder}/${command}`, args, { encoding: 'utf8', stdio: 'pipe' });
     assert.match(run('pgcm', 'status'), /All is well/);
     assert.equal(run('psql', '-Atc', 'SELECT count(*) > 0 FROM demo').trim(), 't');
+    const [page] = /http:\/\/127\.[\d.]+:\d+\//.exec(demo.output) ?? assert.fail(demo.output);
+    const state = async (): Promise<string> => (await fetch(`${page}page/state`)).text();
+    await eventually(async () => (await state()).includes('All is well'), { limit: 60_000, every: 200 });
     run('stop');
     assert.deepEqual(remains(), []);
   });

@@ -27,6 +27,7 @@ async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<str
   const files = {
     'package.json': '{"type": "module"}',
     'dist/src/main.js': "import { word } from './word.js'; console.log(word);",
+    'dist/src/cli/web-collector.js': 'console.log(1);',
     'dist/src/word.js': "export const word = 'one';",
     'templates/pgbouncer.ini': 'one',
     ...changes,

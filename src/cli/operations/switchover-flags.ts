@@ -11,7 +11,8 @@ const passed = flagNames.filter((name) => {
   const { commands, kind } = declaration(name);
   return (
     commands.includes('failover') &&
-    !commands.includes('supervise') &&
+    // `supervise` has this option only for its web page.
+    (!commands.includes('supervise') || name === 'health-check-timeout') &&
     !kind.list &&
     !NOT_PASSED.includes(name)
   );

@@ -7,6 +7,7 @@ import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
 import type { Etcd, LeaseId } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
+import { follow, type FollowOptions } from '../client/watch.js';
 import { describeHolder, lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { refuseNewer, whyNewer } from './stored-record.js';
 
@@ -34,10 +35,7 @@ export class EtcdLockView implements LockView {
   }
 
   async owner(signal: AbortSignal): Promise<FoundLock | undefined> {
-    const { kvs } = await this.#etcd.getPrefix(lockPrefix(this.#masterKey), signal);
-    const owner = ownerOf(kvs);
-    if (owner === undefined) return undefined;
-    return { holder: parseHolder(owner.value), revision: owner.createRevision, key: owner.key };
+    return lockIn((await this.#etcd.getPrefix(lockPrefix(this.#masterKey), signal)).kvs);
   }
 
   async removeDead(lock: FoundLock, signal: AbortSignal): Promise<'removed' | 'gone' | 'alive'> {
@@ -87,6 +85,23 @@ export class EtcdLockView implements LockView {
       `${this.#etcd.name}: checking whether the holder of the failover lock still renews lease ${lease.toString(16)}`,
     );
   }
+}
+
+function lockIn(kvs: readonly KeyValue[]): FoundLock | undefined {
+  const owner = ownerOf(kvs);
+  return owner && { holder: parseHolder(owner.value), revision: owner.createRevision, key: owner.key };
+}
+
+/** Reports who holds the lock, immediately and after every change, like RouteStore.follow. */
+export function followLock(
+  etcd: Etcd,
+  masterKey: string,
+  options: Omit<FollowOptions, 'range'>,
+  onLock: (lock: FoundLock | undefined) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  const range = { prefix: lockPrefix(masterKey) };
+  return follow(etcd, { ...options, range }, ({ kvs }) => onLock(lockIn(kvs)), signal);
 }
 
 /** If a read of the lock takes longer than this, the result may be out of date. So `verify` reads the lock again. */

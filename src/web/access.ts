@@ -1,0 +1,30 @@
+import { isIP } from 'node:net';
+import type { Caller } from '../telemetry/http-server.js';
+
+/** The name or address in the header Host, without the port. Empty if the header is missing or malformed. */
+export function hostOf({ headers }: Caller): string {
+  const [, inBrackets, name] = /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::\d+)?$/i.exec(headers.host ?? '') ?? [];
+  return (inBrackets ?? name ?? '').toLowerCase();
+}
+
+/**
+ * A foreign website can point its own name to this host, and then read the answers through a visitor's browser (DNS
+ * rebinding). That needs a name, so every address is accepted.
+ */
+export function isKnownHost(host: string, names: readonly string[]): boolean {
+  if (host === '') return false;
+  return isIP(host) !== 0 || host === 'localhost' || names.some((name) => name.toLowerCase() === host);
+}
+
+/** A reverse proxy on this host connects from loopback too, but brings requests from elsewhere. */
+export function isLocal(caller: Caller): boolean {
+  const host = hostOf(caller);
+  const isForwarded = Object.keys(caller.headers).some((name) =>
+    /^(forwarded|via|x-forwarded-.*|x-real-ip)$/.test(name),
+  );
+  return isLoopback(caller.address) && (host === 'localhost' || isLoopback(host)) && !isForwarded;
+}
+
+function isLoopback(address: string): boolean {
+  return isIP(address) !== 0 && /^(::1$|(::ffff:)?127\.)/.test(address);
+}

@@ -1,0 +1,53 @@
+import type { VNode } from 'preact';
+import { counted } from '../format.js';
+import type { Level, Some, View } from '../view.js';
+import { Folded, Mark, Section } from './parts.js';
+
+export function Findings({ view }: { readonly view: View }): VNode | null {
+  const { wrong, unknown } = view.findings;
+  const count = wrong.total + unknown.total;
+  const lists = (
+    <>
+      <List findings={wrong} level="problem" />
+      <List findings={unknown} level="unknown" />
+    </>
+  );
+  if (count === 0) return null;
+  // Members stop and start in every switchover.
+  if (view.switchover?.level === 'busy') {
+    return (
+      <details class="passing">
+        <summary>{counted(count, 'finding')} while the primary moves</summary>
+        {lists}
+      </details>
+    );
+  }
+  return <Section title="What is wrong">{lists}</Section>;
+}
+
+export function Notes({ view }: { readonly view: View }): VNode | null {
+  const { notes } = view.findings;
+  if (notes.total === 0) return null;
+  return (
+    <Section title="Notes">
+      <List findings={notes} />
+    </Section>
+  );
+}
+
+function List({ findings, level }: { readonly findings: Some<string>; readonly level?: Level }): VNode | null {
+  const { items, total } = findings;
+  if (total === 0) return null;
+  const list = (texts: readonly string[]): VNode => (
+    <ul class="rows">
+      {texts.map((text) => (
+        <li>
+          {level && <Mark level={level} />}
+          <p>{text}</p>
+        </li>
+      ))}
+    </ul>
+  );
+  const rest = total > items.length && `To see all ${counted(total, 'finding')}, run: pgcm status --verbose`;
+  return <Folded items={items} first={4} list={list} rest={rest} />;
+}

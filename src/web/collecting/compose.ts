@@ -1,0 +1,67 @@
+import type { ClusterStatus } from '../../checks/status.js';
+import { unfinished, type JournalEntry, type Operation } from '../../domain/operation.js';
+import type { SwitchoverReport } from '../../domain/switchover.js';
+import { counted } from '../format.js';
+import type { OperationView, Some, View } from '../view.js';
+import { eventsView } from './events.js';
+import type { Live } from './live.js';
+import { membersView } from './members.js';
+import { proxiesView } from './proxies.js';
+
+/** The result of one round of checks. */
+export interface Checked {
+  readonly status: ClusterStatus;
+  readonly reports: readonly SwitchoverReport[];
+  readonly entries: readonly JournalEntry[];
+}
+
+const MOST_FINDINGS = 30;
+const MOST_OPERATIONS = 10;
+const MOST_STEPS = 20;
+
+export function composeView(
+  { status, reports, entries }: Checked,
+  live: Live,
+  rest: Pick<View, 'host' | 'now' | 'checkAge' | 'waits' | 'switchover'>,
+): View {
+  const some = (all: readonly string[]): Some<string> => ({
+    items: all.slice(0, MOST_FINDINGS),
+    total: all.length,
+  });
+  const since = status.route?.since;
+  const parts = {
+    ...rest,
+    // Without etcd, nobody would learn of its end.
+    switchover: status.lock === undefined && rest.switchover?.level === 'busy' ? undefined : rest.switchover,
+    primarySince: since === undefined ? undefined : Date.parse(since),
+    members: membersView(status, live),
+    proxies: proxiesView(status, live),
+    operations: unfinished(live.coordination?.operations).slice(0, MOST_OPERATIONS).map(operationView),
+    findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
+    events: eventsView(reports, entries),
+  };
+  return { ...parts, verdict: verdictOf(parts, status) };
+}
+
+function operationView({ id, summary, by, phase, at, requestedAt, steps, waitsFor }: Operation): OperationView {
+  const dueAt = phase === '' ? Date.parse(at ?? requestedAt) : undefined;
+  return { id, summary, by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
+}
+
+function verdictOf(view: Omit<View, 'verdict'>, status: ClusterStatus): View['verdict'] {
+  const { proxies, switchover, members, findings, operations } = view;
+  const problem = (text: string): View['verdict'] => ({ level: 'problem', text });
+  if (status.lock === undefined) return problem('This host cannot read from etcd');
+  const { errors = 0, held = 0, failing = 0 } = proxies?.counts ?? {};
+  if (errors > 0) return problem('Clients get errors: they find no primary');
+  if (switchover?.level === 'busy') return { level: 'busy', text: 'A switchover is running' };
+  if (held > 0) return problem('Clients wait for a primary');
+  const isKnown = members.some(({ role }) => role !== 'unknown');
+  if (isKnown && !members.some(({ role }) => role === 'primary')) return problem('There is no primary');
+  if (findings.wrong.total > 0) return problem(counted(findings.wrong.total, 'problem'));
+  if (failing > 0) return problem(counted(failing, 'problem'));
+  if (findings.unknown.total > 0) return { level: 'unknown', text: 'Not everything could be checked' };
+  const running = operations.find(({ dueAt }) => dueAt === undefined);
+  if (running !== undefined) return { level: 'busy', text: `Running: ${running.summary}` };
+  return { level: 'well', text: 'All is well' };
+}

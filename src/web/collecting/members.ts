@@ -1,0 +1,37 @@
+import type { MemberStatus } from '../../checks/members.js';
+import type { ClusterStatus } from '../../checks/status.js';
+import { memberIn } from '../../domain/spec.js';
+import { roundedSize } from '../../util/sizes.js';
+import type { Level, MemberView } from '../view.js';
+import type { Live } from './live.js';
+
+export function membersView(status: ClusterStatus, { coordination, topology }: Live): readonly MemberView[] {
+  // The checks wait while a failover runs, so only the watch knows of the loss.
+  const lost = topology?.primary.state === 'lost' && status.lock !== undefined ? topology.primary.name : undefined;
+  return status.members.map((member) => {
+    const { name, address, timeline, lag } = member;
+    const { zone, maintenance } = memberIn(coordination?.spec, name);
+    const isLost = name === lost && member.role === 'primary';
+    const role = member.online === false ? 'offline' : isLost ? 'unknown' : member.role;
+    const link = role === 'standby' ? linkOf(member) : role === 'unknown' ? 'unknown' : 'none';
+    const level = isLost ? 'problem' : levelOf(role, link, member.api !== '');
+    const doing = status.doing.find((one) => one.member === name)?.text ?? '';
+    return {
+      ...{ name, address, zone, role, level, link, timeline, maintenance },
+      lag: lag === undefined ? undefined : roundedSize(lag),
+      mayBePromoted: role === 'standby' && (status.entitled?.includes(name) ?? link === 'sync'),
+      doing: level === 'well' || isLost ? '' : doing,
+    };
+  });
+}
+
+function linkOf({ streaming, syncState }: MemberStatus): MemberView['link'] {
+  if (streaming === false) return 'none';
+  if (syncState === 'unknown') return 'unknown';
+  return syncState === 'sync' || syncState === 'quorum' ? 'sync' : 'async';
+}
+
+function levelOf(role: MemberView['role'], link: MemberView['link'], answers: boolean): Level {
+  if (role !== 'primary' && link === 'none') return 'problem';
+  return answers && link !== 'unknown' ? 'well' : 'unknown';
+}

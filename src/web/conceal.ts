@@ -1,0 +1,41 @@
+import { oneLine } from '../domain/one-line.js';
+import type { View } from './view.js';
+
+/** A view as JSON, for the two kinds of viewers. */
+export interface ViewTexts {
+  readonly withQueries: string;
+  readonly withoutQueries: string;
+}
+
+const LONGEST_TEXT = 2_000;
+
+/**
+ * Stored reports quote a statement after these words: see `describeTransaction`. Nothing marks the end of the
+ * statement, so the rest of the text goes with it. Release 218ece8e has no "had".
+ */
+const QUERY = /(has (?:had )?a transaction open for [^:]{0,80}): .*/;
+
+/** Errors of PostgreSQL can quote a setting or a command, such as `primary_conninfo` or `archive_command`. */
+const SECRETS: readonly (readonly [RegExp, string])[] = [
+  [/((?:password|passphrase|secret|token|[_-]key)[\w-]{0,40} ?= ?)(?:'+[^']*'*|"[^"]*"?|\S+)/gi, '$1(hidden)'],
+  [/(\bpassword )E?'.*/gi, '$1(hidden)'],
+  [/(:\/\/[^\s/:@]*:)\S*@/g, '$1(hidden)@'],
+];
+
+/** These characters reorder the text around them, so one name could pose as another. */
+const DIRECTION_MARKS = /[\u202a-\u202e\u2066-\u2069]/g;
+
+/** Treats every text in the view alike, so that a new field cannot be forgotten. */
+export function viewTexts(view: View): ViewTexts {
+  const json = (clean: (text: string) => string): string =>
+    JSON.stringify(view, (_, value: unknown) => (typeof value === 'string' ? clean(value) : value));
+  const withoutQuery = (text: string): string =>
+    withoutSecrets(text).replace(QUERY, '$1 (the statement is hidden; to see it, run: pgcm history)');
+  return { withQueries: json(withoutSecrets), withoutQueries: json(withoutQuery) };
+}
+
+function withoutSecrets(text: string): string {
+  const line = oneLine(text.slice(0, 2 * LONGEST_TEXT)).replace(DIRECTION_MARKS, '');
+  const hidden = SECRETS.reduce((rest, [pattern, by]) => rest.replace(pattern, by), line);
+  return hidden.length > LONGEST_TEXT ? `${hidden.slice(0, LONGEST_TEXT)}…` : hidden;
+}

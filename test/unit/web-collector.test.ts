@@ -1,0 +1,145 @@
+import assert from 'node:assert/strict';
+import { afterEach, describe, it } from 'node:test';
+import { newOperation } from '../../src/domain/operation.js';
+import { WaitTrack } from '../../src/web/collecting/wait-track.js';
+import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
+import { viewTexts } from '../../src/web/conceal.js';
+import type { View } from '../../src/web/view.js';
+import { reportOf } from '../fakes/history.js';
+import { proxyOf } from '../fakes/proxies.js';
+import { WatchedCluster } from '../fakes/watched-cluster.js';
+import { eventually, stays } from '../support/eventually.js';
+
+describe('the data of the web page', () => {
+  let cluster: WatchedCluster;
+  afterEach(() => cluster.stop());
+
+  async function shown(check: (view: View) => boolean): Promise<View> {
+    await eventually(() => cluster.view !== undefined && check(cluster.view), { what: check.toString() });
+    return cluster.view ?? assert.fail();
+  }
+  const verdict = (text: string): Promise<View> => shown((view) => view.verdict.text === text);
+
+  it('has the zone, role, link and lag of each member', async () => {
+    cluster = new WatchedCluster().start();
+    const { members, proxies } = await verdict('All is well');
+    assert.deepEqual(
+      members.map(({ name, zone, role, link, lag, mayBePromoted }) => [name, zone, role, link, lag, mayBePromoted]),
+      [
+        ['pg01', 'fra-1', 'primary', 'none', undefined, false],
+        ['pg02', 'fra-2', 'standby', 'sync', '0 B', true],
+        ['pg03', 'fra-3', 'standby', 'async', '48 kB', false],
+      ],
+    );
+    assert.deepEqual(proxies?.items[0], { id: 'app01', state: 'serving', target: 'pg01', waiting: 0, detail: '' });
+  });
+
+  it('follows a switchover phase by phase, and then takes the steps from its report', async () => {
+    cluster = new WatchedCluster().start();
+    await verdict('All is well');
+    const phase = (name: string): Promise<View> => shown((view) => view.switchover?.steps.at(-1)?.name === name);
+    const id = cluster.takeLock();
+    assert.equal((await phase('prepare')).verdict.text, 'A switchover is running');
+    cluster.ask('pause');
+    await phase('pause');
+    cluster.pauseProxies(4);
+    const paused = await phase('migrate');
+    assert.deepEqual([paused.proxies?.waiting, paused.waits.at(-1)?.clients], [8, 8]);
+    // Whoever knows both could send requests in the name of the switchover.
+    assert.doesNotMatch(viewTexts(paused).withQueries, new RegExp(`${id}|987654`));
+    cluster.promote('pg02');
+    await phase('release');
+    cluster.ask('release');
+    cluster.resumeProxies();
+    const { switchover } = await phase('rejoin');
+    assert.deepEqual([switchover?.from, switchover?.to, switchover?.steps.length], ['pg01', 'pg02', 5]);
+    cluster.unlock();
+    const report = reportOf(id);
+    cluster.reports = [report];
+    const done = await verdict('All is well');
+    assert.deepEqual(done.switchover?.steps, report.steps);
+    assert.equal(done.events[0]?.title, 'switchover from pg01 to pg02: done');
+  });
+
+  it('shows the loss of the primary at once, and leaves the members alone while clients wait', async () => {
+    cluster = new WatchedCluster().start({ patience: 600_000 });
+    await verdict('All is well');
+    cluster.losePrimary();
+    const { members } = await verdict('Clients wait for a primary');
+    assert.equal(members[0]?.level, 'problem');
+    const { inspections } = cluster;
+    await stays(() => cluster.inspections === inspections, 400);
+    cluster.promote('pg02');
+    cluster.resumeProxies();
+    await shown((view) => view.members[0]?.role === 'offline' && view.members[1]?.role === 'primary');
+  });
+
+  it('goes on checking if clients wait for long', async () => {
+    cluster = new WatchedCluster().start({ patience: 50 });
+    await verdict('All is well');
+    cluster.losePrimary();
+    await shown(({ findings }) => findings.wrong.items.some((text) => text.includes('finds no primary')));
+  });
+
+  it('does not pass off the last news from etcd as current', async () => {
+    cluster = new WatchedCluster().start();
+    await verdict('All is well');
+    cluster.takeLock();
+    await verdict('A switchover is running');
+    cluster.isEtcdDown = true;
+    const { proxies, switchover, members } = await verdict('This host cannot read from etcd');
+    assert.deepEqual([proxies, switchover, members[0]?.role], [undefined, undefined, 'primary']);
+  });
+
+  it('never says that all is well beside a proxy in trouble, even before the next checks', async () => {
+    cluster = new WatchedCluster().start({ gap: 600_000, interval: 600_000 });
+    await verdict('All is well');
+    cluster.changeProxies(() => ({ error: 'RELOAD has failed' }));
+    const view = await shown(({ proxies }) => proxies?.counts.failing === 2);
+    assert.equal(view.verdict.level, 'problem');
+  });
+
+  it('has the running operation, but not the settings that it proposes', async () => {
+    cluster = new WatchedCluster().start();
+    const { spec } = cluster.coordination.value;
+    const proposal = spec && { ...spec, settings: { archive_command: 'upload --with hunter2' } };
+    const operation = newOperation({
+      ...{ id: 'op1', kind: 'configure', summary: 'config set archive_command', by: 'root@pg01', proposal },
+      ...{ requestedAt: '2026-01-01T00:00:00Z', at: undefined, members: [], flags: [] },
+    });
+    const operations = [{ ...operation, phase: 'try', steps: ['trying the change on pg02'] }];
+    cluster.coordination.set({ ...cluster.coordination.value, operations });
+    const view = await verdict('Running: config set archive_command');
+    assert.deepEqual(view.operations[0]?.steps, ['trying the change on pg02']);
+    assert.doesNotMatch(viewTexts(view).withQueries, /hunter2/);
+  });
+
+  it('stays small with a thousand proxies, and begins with those in trouble', async () => {
+    const ids = Array.from({ length: 1_000 }, (_, i) => `app${i}`);
+    cluster = new WatchedCluster(undefined, ids).start();
+    cluster.changeProxies((_, i) => (i >= 400 ? { error: 'RELOAD has failed' } : {}));
+    const view = await verdict('600 problems');
+    const { total, counts, items } = view.proxies ?? assert.fail();
+    assert.deepEqual([total, counts.failing, counts.serving, items[0]?.id], [1_000, 600, 400, 'app400']);
+    assert.ok(viewTexts(view).withQueries.length < 20_000);
+  });
+});
+
+describe('what the web page remembers', () => {
+  it('forgets a holder of the lock that leaves no report, such as pgcm cleanup', () => {
+    const track = new SwitchoverTrack();
+    track.see({ lock: { holder: undefined, revision: 1n, key: '' } }, 0);
+    track.see({}, 100);
+    assert.equal(track.view([], 200)?.state, 'ending');
+    assert.equal(track.view([], 60_000), undefined);
+  });
+
+  it('keeps the peak of a very short wait, in a limited number of samples', () => {
+    const track = new WaitTrack();
+    const see = (clientsWaiting: number, at: number): void => track.see([proxyOf('a', { clientsWaiting })], at);
+    [0, 3, 9, 0].forEach((clients, i) => see(clients, i === 0 ? 0 : 1_000 + i));
+    assert.deepEqual(track.samples.map(({ clients }) => clients), [0, 9, 0]);
+    for (let i = 0; i < 5_000; i += 1) see(i, 2_000 + 100 * i);
+    assert.equal(track.samples.length, 400);
+  });
+});

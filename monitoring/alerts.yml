@@ -35,10 +35,11 @@ groups:
           summary: '{{ $labels.instance }}: PostgreSQL is down, or receives no WAL. `pgcm status` shows the reason.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-member-does-not-work
 
+      # The address of the primary has changed more often than switchovers have moved it.
       - alert: PgcmFailover
         expr: >-
           max by (job) (changes(pgcm_route_revision[15m]))
-          > max by (job) (sum by (job, instance) (changes(pgcm_switchovers_total{outcome!="refused"}[15m])))
+          > max by (job) (sum by (job, instance) (changes(pgcm_switchovers_total{outcome!~"refused|rolled-back"}[15m])))
         for: 2m
         labels: { severity: warning }
         annotations:

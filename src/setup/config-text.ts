@@ -36,7 +36,7 @@ const choices: readonly (readonly [OptionName, string])[] = [
   ],
   [
     'http-address',
-    'Where health checks and metrics are served. Use the address of this host for Prometheus or a load balancer.',
+    'Where health checks, metrics and the web page are served. Use the address of this host for Prometheus or a load balancer.',
   ],
 ];
 

@@ -26,6 +26,8 @@ export interface View {
   readonly verdict: { readonly level: Level; readonly text: string };
   readonly primarySince: number | undefined;
   readonly members: readonly MemberView[];
+  /** False without an entitlement record. Then only the cluster manager knows who may be promoted. */
+  readonly knowsEntitled: boolean;
   /** Undefined while etcd does not return the proxies. */
   readonly proxies: ProxiesView | undefined;
   readonly waits: readonly WaitSample[];

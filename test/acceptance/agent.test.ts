@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { asPostgres, missingInCluster } from '../../playground/cluster.js';
+import type { Answer } from '../../src/web/view.js';
 import { nextSucceeds } from '../faults/quorum.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
@@ -41,6 +42,17 @@ describe("pgcm's own resource agent on a real cluster", () => {
     const { entitled, timeline } = await record();
     assert.deepEqual(Object.keys(entitled).sort(), [primary, await cluster.sync()].sort());
     assert.equal(timeline, await cluster.timeline(primary));
+  });
+
+  it('the web page shows the same', async () => {
+    const expected = [await cluster.primary(), await cluster.sync()].sort().join();
+    const shows = async (): Promise<boolean> => {
+      const state = await cluster.output('pg01', 'curl', '-sS', '-m', '10', 'http://localhost:8632/page/state');
+      const { members = [] } = (JSON.parse(state) as Answer).view ?? {};
+      const entitled = members.filter(({ role, mayBePromoted }) => role === 'primary' || mayBePromoted);
+      return entitled.map(({ name }) => name).join() === expected;
+    };
+    await eventually(shows, { limit: 60_000, every: 500 });
   });
 
   it('every member has a replication slot for every other member', async () => {

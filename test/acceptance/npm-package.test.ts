@@ -73,14 +73,15 @@ describe('the npm package', () => {
     const paths = packed?.files.map(({ path }) => path) ?? [];
     const parts = new Set(paths.map((path) => /^(dist\/)?[^/]+/.exec(path)?.[0]));
     const expected =
-      'CHANGELOG.md LICENSE README.md agent dist/pgcm docs package.json proto systemd templates';
+      'CHANGELOG.md LICENSE README.md agent dist/pgcm docs monitoring package.json proto systemd templates';
     assert.deepEqual([...parts].sort(), expected.split(' '));
     assert.deepEqual(
       paths.filter((path) => /\.(ts|map)$/.test(path)),
       [],
     );
+    for (const name of ['web/index.html', 'web-collector.js']) assert.ok(paths.includes(`dist/pgcm/${name}`), name);
     const licences = readFileSync(join(clone, 'dist/pgcm/LICENSES.txt'), 'utf8');
-    for (const name of ['pg', 'pg-protocol', '@grpc/grpc-js', 'etcd3'])
+    for (const name of ['pg', 'pg-protocol', '@grpc/grpc-js', 'etcd3', 'preact', 'uplot'])
       assert.ok(licences.includes(`== ${name} `), name);
 
     rmSync(join(clone, 'dist'), { recursive: true });

@@ -44,6 +44,11 @@ it('the version of the package names the build, and is higher than that of the r
   await hosts.check(host, `dpkg --compare-versions ${version} gt 0.1.0`);
 });
 
+it('the package has the web page, the alert rules and the dashboard', async () => {
+  assert.deepEqual(await lines('ls /usr/share/pgcm/monitoring'), ['alerts.yml', 'dashboard.json']);
+  assert.deepEqual(await lines('ls /usr/lib/pgcm/dist/pgcm/web'), ['icon.svg', 'index.html', 'main.css', 'main.js']);
+});
+
 it('bash completes commands and options, and there is a manual page', async () => {
   const complete = (...words: readonly string[]): Promise<readonly string[]> =>
     lines(

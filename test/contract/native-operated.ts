@@ -13,8 +13,9 @@ export interface OperatedCluster {
 /**
  * Three members with all that a switchover needs: each has a PgBouncer to pause, and knows the others.
  * @param lines are added to postgresql.conf
+ * @param more returns more options for the member with this address
  */
-export async function operatedCluster(lines = ''): Promise<OperatedCluster> {
+export async function operatedCluster(lines = '', more: (address: string) => object = () => ({})): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
   const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
   for (const [number, { folder, port }] of bouncers.entries()) {
@@ -23,6 +24,7 @@ export async function operatedCluster(lines = ''): Promise<OperatedCluster> {
       'failover-api-endpoints': [0, 1, 2].map((one) => `${cluster.addressOf(one)}:8080`),
       // Other test files share the processors.
       'health-check-timeout': '20s',
+      ...more(cluster.addressOf(number)),
     };
     cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${number + 1}`);
   }

@@ -45,7 +45,7 @@ describe('the web page in Chromium, with a made-up cluster', () => {
   ] as const) {
     it(`shows a healthy, a switching and a broken cluster: ${name}`, async () => {
       await open(undefined, options);
-      await tab.shows(tab.verdict, /All is well Primary pg01 .* May be promoted pg02 Clients none waiting/);
+      await tab.shows(tab.verdict, /All is well Primary pg01 .* Synchronous pg02 Clients none waiting/);
       await tab.shows(tab.section('Members'), /asynchronous lag 48 kB pg03 standby 10.77.0.13 zone fra-3/);
       await isUsable(`healthy-${name}`);
 
@@ -67,7 +67,7 @@ describe('the web page in Chromium, with a made-up cluster', () => {
       cluster.unlock();
       cluster.reports = [reportOf(id, { startedAt: new Date().toISOString(), longestWait: 2_650 })];
       cluster.entries = [{ ...entry, kind: 'failover', text: 'pg01 has replaced pg03' }];
-      await tab.shows(tab.section('Last switchover'), /pg01 → pg02: done .* longest wait was 2.[67] s check 80 ms/);
+      await tab.shows(tab.section('Last switchover'), /from pg01 to pg02: done .* longest wait was 2.[67] s check 80 ms/);
       cluster.losePrimary();
       await tab.shows(tab.verdict, /Clients wait for a primary Primary none .* 25 waiting/);
       await tab.shows(tab.member('pg02'), /offline/);

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { allMetrics, withMetricsTable } from '../../scripts/docs/metrics.js';
 import { packageFile } from '../../src/util/package-root.js';
+import { headingsIn, textOf } from '../support/manual.js';
 
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');
 
@@ -15,13 +16,25 @@ describe('the documentation of the metrics', () => {
     assert.ok(allMetrics().length > 25);
   });
 
-  it('mentions no unknown metric in its text or its alert rules', () => {
+  it('mentions no unknown metric, and neither do the alert rules and the dashboard', () => {
     const known = new Set(allMetrics().map(({ metric }) => metric.name));
-    const named = document.match(/\bpgcm_[a-z_]+/g) ?? [];
+    const texts = [document, textOf('monitoring/alerts.yml'), textOf('monitoring/dashboard.json')];
+    const named = texts.join().match(/\bpgcm_[a-z_]+/g) ?? [];
     assert.deepEqual(
       named.filter((name) => !known.has(name)),
       [],
     );
+  });
+
+  it('lists each alert, and each alert links to a section of the troubleshooting page', () => {
+    const anchors = headingsIn(textOf('docs/troubleshooting.md')).map((text) => text.toLowerCase().replaceAll(' ', '-'));
+    const rules = textOf('monitoring/alerts.yml').split('- alert: ').slice(1);
+    assert.equal(document.match(/^\| \[`Pgcm/gm)?.length, rules.length);
+    for (const rule of rules) {
+      const [, name = '', anchor = ''] = /^(\w+)[^]*runbook_url: \S+\/troubleshooting\.md#(\S+)/.exec(rule) ?? assert.fail(rule);
+      assert.ok(anchors.includes(anchor), anchor);
+      assert.ok(document.includes(`[\`${name}\`](troubleshooting.md#${anchor})`), name);
+    }
   });
 
   it('follows the Prometheus naming conventions', () => {

@@ -24,11 +24,11 @@ describe('the data of the web page', () => {
     cluster = new WatchedCluster().start();
     const { members, proxies } = await verdict('All is well');
     assert.deepEqual(
-      members.map(({ name, zone, role, link, lag, mayBePromoted }) => [name, zone, role, link, lag, mayBePromoted]),
+      members.map(({ name, zone, role, link, lag }) => [name, zone, role, link, lag]),
       [
-        ['pg01', 'fra-1', 'primary', 'none', undefined, false],
-        ['pg02', 'fra-2', 'standby', 'sync', '0 B', true],
-        ['pg03', 'fra-3', 'standby', 'async', '48 kB', false],
+        ['pg01', 'fra-1', 'primary', 'none', undefined],
+        ['pg02', 'fra-2', 'standby', 'sync', '0 B'],
+        ['pg03', 'fra-3', 'standby', 'async', '48 kB'],
       ],
     );
     assert.deepEqual(proxies?.items[0], { id: 'app01', state: 'serving', target: 'pg01', waiting: 0, detail: '' });
@@ -132,6 +132,18 @@ describe('what the web page remembers', () => {
     track.see({}, 100);
     assert.equal(track.view([], 200)?.state, 'ending');
     assert.equal(track.view([], 60_000), undefined);
+  });
+
+  it('does not guess the old primary of a switchover that began before the page was opened', () => {
+    const { topology, lock } = new WatchedCluster();
+    const track = new SwitchoverTrack();
+    const held = { holder: undefined, revision: 1n, key: '' };
+    track.see({ lock: held }, 0);
+    track.see({ lock: held, topology: topology.value }, 1);
+    assert.deepEqual([track.view([], 2)?.from, track.view([], 2)?.to], ['', '']);
+    track.see({ lock: lock.value, topology: topology.value }, 3);
+    track.see({ lock: held, topology: topology.value }, 4);
+    assert.equal(track.view([], 5)?.from, 'pg01');
   });
 
   it('keeps the peak of a very short wait, in a limited number of samples', () => {

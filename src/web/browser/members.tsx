@@ -29,7 +29,7 @@ export function Members({ view: { members, proxies } }: { readonly view: View })
           {others.map((member) => (
             <li key={member.name}>
               <div class={`link ${member.link}`}>
-                <span>{linkTexts[member.link]}</span>
+                <span>{linkTexts[member.link]}</span>{' '}
                 {member.lag !== undefined && member.link !== 'none' && <span>lag {member.lag}</span>}
               </div>
               <Member member={member} />

@@ -18,13 +18,13 @@ export function Switchover({ view: { switchover, waits } }: { readonly view: Vie
       <p class="lead">
         <Mark level={level} />
         <strong>
-          {from || '?'} → {to || '?'}: {state}
+          {`${from && `from ${from}`}${to && ` to ${to}`}${(from || to) && ': '}${state}`}
         </strong>
       </p>
       <p class="quiet">
         <Time at={startedAt} /> · {formatSpan(length)}
-        {summary && ` · ${summary}`}
       </p>
+      {summary !== '' && <p class="quiet">{summary}</p>}
       {message !== '' && <p>{message}</p>}
       <ol class="steps" aria-label="Steps">
         {steps.map(({ name, ms, error }, i) => (

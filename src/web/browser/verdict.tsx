@@ -5,7 +5,7 @@ import { Mark } from './parts.js';
 
 /** The first questions of somebody who was paged: who is the primary, can it fail over, and do clients wait? */
 export function Verdict({ view, isStale }: { readonly view: View; readonly isStale: boolean }): VNode {
-  const { verdict, members, primarySince, now } = view;
+  const { verdict, members, knowsEntitled, primarySince, now } = view;
   const names = (fits: (member: MemberView) => boolean): string =>
     members
       .filter(fits)
@@ -28,8 +28,8 @@ export function Verdict({ view, isStale }: { readonly view: View; readonly isSta
           </dd>
         </div>
         <div>
-          <dt>May be promoted</dt>
-          <dd>{names(({ mayBePromoted }) => mayBePromoted) || none}</dd>
+          <dt>{knowsEntitled ? 'May be promoted' : 'Synchronous'}</dt>
+          <dd>{names(({ mayBePromoted, link }) => (knowsEntitled ? mayBePromoted : link === 'sync')) || none}</dd>
         </div>
         <div>
           <dt>Clients</dt>

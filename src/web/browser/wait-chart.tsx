@@ -45,7 +45,7 @@ export function WaitChart({ waits, from, to, axis }: Props): VNode {
     <figure>
       <figcaption>
         <strong>Waiting clients</strong>{' '}
-        <span class="quiet">the proxies reported up to {counted(most, 'client')}; shaded: paused</span>
+        <span class="quiet">up to {counted(most, 'client')} reported; shaded: paused</span>
       </figcaption>
       <div ref={box} class="chart" />
     </figure>

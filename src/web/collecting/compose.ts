@@ -29,14 +29,16 @@ export function composeView(
     total: all.length,
   });
   const since = status.route?.since;
+  // Without etcd, the page would not learn that a switchover or an operation has ended.
+  const hasEtcd = status.lock !== undefined;
   const parts = {
     ...rest,
-    // Without etcd, nobody would learn of its end.
-    switchover: status.lock === undefined && rest.switchover?.level === 'busy' ? undefined : rest.switchover,
+    switchover: !hasEtcd && rest.switchover?.level === 'busy' ? undefined : rest.switchover,
     primarySince: since === undefined ? undefined : Date.parse(since),
     members: membersView(status, live),
+    knowsEntitled: status.entitled !== undefined,
     proxies: proxiesView(status, live),
-    operations: unfinished(live.coordination?.operations).slice(0, MOST_OPERATIONS).map(operationView),
+    operations: unfinished(hasEtcd ? live.coordination?.operations : []).slice(0, MOST_OPERATIONS).map(operationView),
     findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
     events: eventsView(reports, entries),
   };

@@ -19,7 +19,7 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
     return {
       ...{ name, address, zone, role, level, link, timeline, maintenance },
       lag: lag === undefined ? undefined : roundedSize(lag),
-      mayBePromoted: role === 'standby' && (status.entitled?.includes(name) ?? link === 'sync'),
+      mayBePromoted: role === 'standby' && (status.entitled?.includes(name) ?? false),
       doing: level === 'well' || isLost ? '' : doing,
     };
   });

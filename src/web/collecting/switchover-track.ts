@@ -26,21 +26,25 @@ const MOST_PHASES = 40;
  */
 export class SwitchoverTrack {
   #run: Run | undefined;
+  #wasFree = false;
 
   see(live: Live, now: number): void {
     const { lock, route, topology, coordination } = live;
     if (lock === undefined) {
+      this.#wasFree ||= 'lock' in live;
       if (this.#run !== undefined) this.#run.endedAt ??= now;
       return;
     }
     if (this.#run === undefined || this.#run.endedAt !== undefined || this.#run.id !== lock.holder?.id) {
+      // If the switchover began before the watches, the primary may have moved already.
+      const from = this.#wasFree ? (topology?.primary.name ?? '') : '';
       this.#run = {
-        ...{ id: lock.holder?.id, host: lock.holder?.host ?? '', from: topology?.primary.name ?? '', to: '' },
+        ...{ id: lock.holder?.id, host: lock.holder?.host ?? '', from, to: '' },
         ...{ route: route && revisionOf(route), phases: [], endedAt: undefined },
       };
     }
     const run = this.#run;
-    const primary = topology?.primary.name ?? run.from;
+    const primary = run.from && (topology?.primary.name ?? run.from);
     run.to = coordination?.moves[0]?.to ?? (primary === run.from ? run.to : primary);
     const name = phaseOf(live, run);
     if (run.phases.at(-1)?.name !== name && run.phases.length < MOST_PHASES)

@@ -19,7 +19,14 @@ import type { Programs } from './programs.js';
  * The demo avoids the usual ports, because this machine may already run PostgreSQL, PgBouncer or etcd. If one of them
  * listens on all addresses, the demo cannot use that port, even on its own loopback addresses.
  */
-const ports = { postgres: 25432, pgbouncer: 26432, api: 28080, http: 28632, etcd: 22379, etcdPeer: 22380 } as const;
+const ports = {
+  postgres: 25432,
+  pgbouncer: 26432,
+  api: 28080,
+  http: 28632,
+  etcd: 22379,
+  etcdPeer: 22380,
+} as const;
 
 const hosts = [...databaseHosts, 'app01', 'etcd'] as const;
 type Host = (typeof hosts)[number];

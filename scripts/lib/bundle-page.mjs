@@ -19,7 +19,7 @@ export async function bundlePage(target) {
   for (const name of ['index.html', 'icon.svg']) cpSync(join(source, name), join(target, name));
   const styles = [
     inRepository('node_modules/uplot/dist/uPlot.min.css'),
-    ...['page.css', 'sections.css'].map((name) => join(source, name)),
+    ...['page.css', 'sections.css', 'members.css'].map((name) => join(source, name)),
   ];
   writeFileSync(join(target, 'main.css'), styles.map((file) => readFileSync(file, 'utf8')).join('\n'));
   return output.flatMap(({ moduleIds = [] }) => moduleIds.map((module) => relative(repository, module)));

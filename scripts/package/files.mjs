@@ -47,7 +47,8 @@ export function addSystemFiles(root) {
       ]),
     ),
   };
-  for (const [from, to] of Object.entries(copies)) cpSync(inRepository(from), join(root, to), { recursive: true });
+  for (const [from, to] of Object.entries(copies))
+    cpSync(inRepository(from), join(root, to), { recursive: true });
 }
 
 export function addDocuments(root, { version, date, parts, texts }) {

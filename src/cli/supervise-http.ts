@@ -132,7 +132,9 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,
   });
-  return server && { services: [server, reached, history, checkups, ...web.services], listening: server.listening };
+  return (
+    server && { services: [server, reached, history, checkups, ...web.services], listening: server.listening }
+  );
 }
 
 export interface SuperviseMetricsParts extends SuperviseMetricsSources {

@@ -19,5 +19,8 @@ export function webPage(config: ConfigOf<'supervise'>, build: string, log: Log):
   const feed = new Feed({ program: packageFile('dist', 'pgcm', 'web-collector.js'), input: config, log });
   const listensOn = httpPlace(config['http-address'], 'supervise')?.host ?? '';
   const hosts = [hostname(), config['member-name'], listensOn, ...config['web-page-hosts']];
-  return { pages: webPages({ feed, build, hosts, showsQueries: config['web-page-queries'] }), services: [feed] };
+  return {
+    pages: webPages({ feed, build, hosts, showsQueries: config['web-page-queries'] }),
+    services: [feed],
+  };
 }

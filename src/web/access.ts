@@ -3,7 +3,8 @@ import type { Caller } from '../telemetry/http-server.js';
 
 /** The name or address in the header Host, without the port. Empty if the header is missing or malformed. */
 export function hostOf({ headers }: Caller): string {
-  const [, inBrackets, name] = /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::\d+)?$/i.exec(headers.host ?? '') ?? [];
+  const [, inBrackets, name] =
+    /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::\d+)?$/i.exec(headers.host ?? '') ?? [];
   return (inBrackets ?? name ?? '').toLowerCase();
 }
 

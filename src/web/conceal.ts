@@ -17,7 +17,10 @@ const QUERY = /(has (?:had )?a transaction open for [^:]{0,80}): .*/;
 
 /** Errors of PostgreSQL can quote a setting or a command, such as `primary_conninfo` or `archive_command`. */
 const SECRETS: readonly (readonly [RegExp, string])[] = [
-  [/((?:password|passphrase|secret|token|[_-]key)[\w-]{0,40} ?= ?)(?:'+[^']*'*|"[^"]*"?|\S+)/gi, '$1(hidden)'],
+  [
+    /((?:password|passphrase|secret|token|[_-]key)[\w-]{0,40} ?= ?)(?:'+[^']*'*|"[^"]*"?|\S+)/gi,
+    '$1(hidden)',
+  ],
   [/(\bpassword )E?'.*/gi, '$1(hidden)'],
   [/(:\/\/[^\s/:@]*:)\S*@/g, '$1(hidden)@'],
 ];

@@ -97,7 +97,9 @@ export class Feed implements Service {
       execArgv: ['--optimize-for-size'],
     });
     child.on('error', (error) => onEnd(`the collector does not start: ${describeError(error)}`));
-    child.on('exit', (status, killedBy) => onEnd(`the collector has ended with ${killedBy ?? `status ${status}`}`));
+    child.on('exit', (status, killedBy) =>
+      onEnd(`the collector has ended with ${killedBy ?? `status ${status}`}`),
+    );
     child.on('message', (texts) => (this.#newest = { texts: texts as ViewTexts, at: monotonic() }));
     // The input contains passwords, so it must not be on the command line.
     child.send(input);

@@ -46,7 +46,9 @@ export function webPages(options: WebPageOptions): readonly (readonly [path: str
   const guarded =
     (page: Page): Page =>
     async (query, caller) => {
-      const reply = isKnownHost(hostOf(caller), hosts) ? await page(query, caller) : refusal(caller.headers.host);
+      const reply = isKnownHost(hostOf(caller), hosts)
+        ? await page(query, caller)
+        : refusal(caller.headers.host);
       return { ...reply, headers: HEADERS };
     };
   return [

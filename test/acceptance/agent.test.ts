@@ -47,7 +47,14 @@ describe("pgcm's own resource agent on a real cluster", () => {
   it('the web page shows the same', async () => {
     const expected = [await cluster.primary(), await cluster.sync()].sort().join();
     const shows = async (): Promise<boolean> => {
-      const state = await cluster.output('pg01', 'curl', '-sS', '-m', '10', 'http://localhost:8632/page/state');
+      const state = await cluster.output(
+        'pg01',
+        'curl',
+        '-sS',
+        '-m',
+        '10',
+        'http://localhost:8632/page/state',
+      );
       const { members = [] } = (JSON.parse(state) as Answer).view ?? {};
       const entitled = members.filter(({ role, mayBePromoted }) => role === 'primary' || mayBePromoted);
       return entitled.map(({ name }) => name).join() === expected;

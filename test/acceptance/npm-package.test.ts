@@ -79,7 +79,8 @@ describe('the npm package', () => {
       paths.filter((path) => /\.(ts|map)$/.test(path)),
       [],
     );
-    for (const name of ['web/index.html', 'web-collector.js']) assert.ok(paths.includes(`dist/pgcm/${name}`), name);
+    for (const name of ['web/index.html', 'web-collector.js'])
+      assert.ok(paths.includes(`dist/pgcm/${name}`), name);
     const licences = readFileSync(join(clone, 'dist/pgcm/LICENSES.txt'), 'utf8');
     for (const name of ['pg', 'pg-protocol', '@grpc/grpc-js', 'etcd3', 'preact', 'uplot'])
       assert.ok(licences.includes(`== ${name} `), name);

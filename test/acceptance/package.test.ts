@@ -46,7 +46,12 @@ it('the version of the package names the build, and is higher than that of the r
 
 it('the package has the web page, the alert rules and the dashboard', async () => {
   assert.deepEqual(await lines('ls /usr/share/pgcm/monitoring'), ['alerts.yml', 'dashboard.json']);
-  assert.deepEqual(await lines('ls /usr/lib/pgcm/dist/pgcm/web'), ['icon.svg', 'index.html', 'main.css', 'main.js']);
+  assert.deepEqual(await lines('ls /usr/lib/pgcm/dist/pgcm/web'), [
+    'icon.svg',
+    'index.html',
+    'main.css',
+    'main.js',
+  ]);
 });
 
 it('bash completes commands and options, and there is a manual page', async () => {

@@ -57,12 +57,15 @@ export class Tab {
 
   /** By how many pixels the page is wider than the screen. */
   overflow(): Promise<number> {
-    return this.page.evaluate(`document.documentElement.scrollWidth - ${this.page.viewportSize()?.width ?? 0}`);
+    return this.page.evaluate(
+      `document.documentElement.scrollWidth - ${this.page.viewportSize()?.width ?? 0}`,
+    );
   }
 
   /** Saves a picture if PGCM_SCREENSHOTS names a folder. */
   async photograph(name: string): Promise<void> {
     const folder = process.env['PGCM_SCREENSHOTS'];
-    if (folder !== undefined) await this.page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
+    if (folder !== undefined)
+      await this.page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
   }
 }

@@ -15,7 +15,7 @@ export interface MonitoredCluster extends OperatedCluster {
 
 /** Three members and an application host, whose daemons all serve HTTP. */
 export async function monitoredCluster(): Promise<MonitoredCluster> {
-  const operated = await operatedCluster((address) => ({ 'http-address': address }));
+  const operated = await operatedCluster('', (address) => ({ 'http-address': address }));
   const { cluster } = operated;
   await (await cluster.primary()).ask("CREATE ROLE app LOGIN PASSWORD 'app'");
   const bouncer = await startPgBouncer({ databases: '' });
@@ -25,7 +25,11 @@ export async function monitoredCluster(): Promise<MonitoredCluster> {
   const options = {
     ...{ 'proxy-id': 'app01', 'proxy-socket': join(bouncer.folder, 'proxy.sock'), 'destroy-sockets': false },
     ...{ 'etcd-endpoints': cluster.etcd.endpoints.join(), 'http-address': cluster.addressOf(3) },
-    ...{ 'pgbouncer-socket-dir': bouncer.folder, 'pgbouncer-port': bouncer.port, 'pgbouncer-password': 'secret' },
+    ...{
+      'pgbouncer-socket-dir': bouncer.folder,
+      'pgbouncer-port': bouncer.port,
+      'pgbouncer-password': 'secret',
+    },
     ...{ 'pgbouncer-config-file': bouncer.iniFile, 'pgbouncer-config-template-file': template },
   };
   const flags = Object.entries(options).map(([name, value]) => `--${name}=${String(value)}`);

@@ -14,7 +14,8 @@ type Series = Readonly<Record<string, number | string>>;
 const MINUTES = 70;
 
 /** The value changes this many minutes before the alerts are looked at. */
-const changes = (from: number, to: number, ago: number): string => `${from}x${MINUTES - ago - 1} ${to}x${ago}`;
+const changes = (from: number, to: number, ago: number): string =>
+  `${from}x${MINUTES - ago - 1} ${to}x${ago}`;
 
 const healthy: Series = {
   ...{ 'pg01 pgcm_check_ok check=primary': 1, 'pg02 pgcm_check_ok check=primary': 0 },
@@ -29,7 +30,10 @@ const healthy: Series = {
   'pg01 pgcm_certificate_expiry_timestamp_seconds option=api': 90 * 86_400,
 };
 
-const moved = { 'pg01 pgcm_route_revision': changes(5, 9, 5), 'app01 pgcm_route_applied_revision': changes(5, 9, 5) };
+const moved = {
+  'pg01 pgcm_route_revision': changes(5, 9, 5),
+  'app01 pgcm_route_applied_revision': changes(5, 9, 5),
+};
 
 /** What differs from a healthy cluster, and the only alert that may then fire. */
 const cases: readonly (readonly [alert: string | undefined, Series])[] = [
@@ -72,8 +76,13 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
 function inputOf(job: string, all: Series): readonly object[] {
   return Object.entries(all).map(([key, value]) => {
     const [instance = '', metric = '', ...more] = key.split(' ');
-    const labels = [`job=${job}`, `instance=${instance}`, ...more].map((label) => `${label.replace('=', '="')}"`);
-    return { series: `${metric}{${labels.join()}}`, values: typeof value === 'number' ? `${value}x${MINUTES}` : value };
+    const labels = [`job=${job}`, `instance=${instance}`, ...more].map(
+      (label) => `${label.replace('=', '="')}"`,
+    );
+    return {
+      series: `${metric}{${labels.join()}}`,
+      values: typeof value === 'number' ? `${value}x${MINUTES}` : value,
+    };
   });
 }
 
@@ -97,12 +106,16 @@ describe('the alert rules', () => {
     const tests = cases.map(([alert, trouble]) => ({
       name: `${alert ?? 'no alert'} for ${JSON.stringify(trouble)}`,
       interval: '1m',
-      input_series: [...inputOf('pgcm', { ...healthy, ...trouble }), ...inputOf('pgcm-b', { ...healthy, ...other })],
+      input_series: [
+        ...inputOf('pgcm', { ...healthy, ...trouble }),
+        ...inputOf('pgcm-b', { ...healthy, ...other }),
+      ],
       promql_expr_test: [
         {
           expr: 'group by (alertname, job) (ALERTS{alertstate="firing"})',
           eval_time: `${MINUTES}m`,
-          exp_samples: alert === undefined ? [] : [{ labels: `{alertname="${alert}", job="pgcm"}`, value: 1 }],
+          exp_samples:
+            alert === undefined ? [] : [{ labels: `{alertname="${alert}", job="pgcm"}`, value: 1 }],
         },
       ],
     }));

@@ -28,7 +28,9 @@ interface Sample {
 }
 
 const dashboard = JSON.parse(textOf('monitoring/dashboard.json')) as Dashboard;
-const queries = dashboard.panels.flatMap(({ title, targets = [] }) => targets.map((one) => ({ title, ...one })));
+const queries = dashboard.panels.flatMap(({ title, targets = [] }) =>
+  targets.map((one) => ({ title, ...one })),
+);
 
 describe('the dashboard and the alerts, with a Prometheus that scrapes a real cluster', () => {
   let monitored: MonitoredCluster, prometheus: ServerProcess, url: string;
@@ -64,7 +66,8 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
     return (JSON.parse(text) as { readonly data: T }).data;
   }
   const query = async (expr: string): Promise<readonly Sample[]> =>
-    (await ask<{ readonly result: readonly Sample[] }>('query', { query: expr.replaceAll('$job', 'pgcm') })).result;
+    (await ask<{ readonly result: readonly Sample[] }>('query', { query: expr.replaceAll('$job', 'pgcm') }))
+      .result;
   const panel = (name: string): Promise<readonly Sample[]> =>
     query(queries.find(({ title }) => title === name)?.expr ?? assert.fail(name));
   const values = async (name: string): Promise<readonly string[]> =>
@@ -83,7 +86,8 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
 
   it('finds the cluster for the variable of the dashboard', async () => {
     const variable = dashboard.templating.list.find(({ name }) => name === 'job')?.query ?? '';
-    const [, metric = '', label = ''] = /^label_values\((\w+), (\w+)\)$/.exec(variable) ?? assert.fail(variable);
+    const [, metric = '', label = ''] =
+      /^label_values\((\w+), (\w+)\)$/.exec(variable) ?? assert.fail(variable);
     assert.deepEqual(await ask(`label/${label}/values`, { 'match[]': metric }), ['pgcm']);
   });
 
@@ -107,7 +111,9 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
 
   it('shows a healthy cluster, and raises no alert for the switchover', async () => {
     const { address } = await monitored.cluster.primary();
-    await becomes([`${address}:8632`], async () => (await panel('Primary')).map(({ metric }) => metric['instance']));
+    await becomes([`${address}:8632`], async () =>
+      (await panel('Primary')).map(({ metric }) => metric['instance']),
+    );
     await becomes(['1', '1', '2'], () => values('Roles'));
     await becomes(['1'], () => values('Standbys that can take over'));
     await becomes([], alerts);

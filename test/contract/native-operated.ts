@@ -15,7 +15,10 @@ export interface OperatedCluster {
  * @param lines are added to postgresql.conf
  * @param more returns more options for the member with this address
  */
-export async function operatedCluster(lines = '', more: (address: string) => object = () => ({})): Promise<OperatedCluster> {
+export async function operatedCluster(
+  lines = '',
+  more: (address: string) => object = () => ({}),
+): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
   const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
   for (const [number, { folder, port }] of bouncers.entries()) {

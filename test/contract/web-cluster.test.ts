@@ -54,7 +54,9 @@ describe('the web page in Chromium, with a real cluster', () => {
     await tab.shows(tab.section('Proxies'), /app01 serving pg01/);
     for (let i = 0; i < 19; i += 1) repeat(async () => (await fetch(`${url}page/state`)).text(), 1_000);
     const stalled = connect({ host: host.address, port: 8632, signal: stopping.signal }).pause();
-    stalled.on('error', () => undefined).write('GET /page/main.js HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(50));
+    stalled
+      .on('error', () => undefined)
+      .write('GET /page/main.js HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(50));
     assert.equal((await fetch(`${url}healthz`)).status, 200);
     assert.equal(collectors(), 1);
   });
@@ -83,7 +85,10 @@ describe('the web page in Chromium, with a real cluster', () => {
     assert.equal(status, 0, stdout);
     const { name } = await monitored.cluster.primary();
     const last = tab.section('Last switchover');
-    await tab.shows(last, new RegExp(`from pg01 to ${name}: done .* checkpoint .* migrate .* unlock .* up to [1-6] client`));
+    await tab.shows(
+      last,
+      new RegExp(`from pg01 to ${name}: done .* checkpoint .* migrate .* unlock .* up to [1-6] client`),
+    );
     await tab.shows(tab.verdict, new RegExp(`All is well Primary ${name} `));
     await tab.shows(tab.member('pg01'), /standby/);
     await tab.photograph('real-healthy');

@@ -36,7 +36,11 @@ describe('the web page in Chromium, with a made-up cluster', () => {
     assert.deepEqual([tab.complaints, await tab.overflow()], [[], 0], name);
     await tab.page.evaluate(axe.source);
     const { violations } = await tab.page.evaluate<axe.AxeResults>('axe.run({ preload: false })');
-    assert.deepEqual(violations.flatMap(({ help, nodes }) => nodes.map(({ html }) => `${help}: ${html}`)), [], name);
+    assert.deepEqual(
+      violations.flatMap(({ help, nodes }) => nodes.map(({ html }) => `${help}: ${html}`)),
+      [],
+      name,
+    );
   }
 
   for (const [name, options] of [
@@ -67,7 +71,10 @@ describe('the web page in Chromium, with a made-up cluster', () => {
       cluster.unlock();
       cluster.reports = [reportOf(id, { startedAt: new Date().toISOString(), longestWait: 2_650 })];
       cluster.entries = [{ ...entry, kind: 'failover', text: 'pg01 has replaced pg03' }];
-      await tab.shows(tab.section('Last switchover'), /from pg01 to pg02: done .* longest wait was 2.[67] s check 80 ms/);
+      await tab.shows(
+        tab.section('Last switchover'),
+        /from pg01 to pg02: done .* longest wait was 2.[67] s check 80 ms/,
+      );
       cluster.losePrimary();
       await tab.shows(tab.verdict, /Clients wait for a primary Primary none .* 25 waiting/);
       await tab.shows(tab.member('pg02'), /offline/);
@@ -97,14 +104,21 @@ describe('the web page in Chromium, with a made-up cluster', () => {
     await open(given, NARROW);
     await tab.shows(tab.verdict, /problem/);
     const text = await tab.page.innerText('main');
-    const places = 'member proxy id summary by zone progress wait error step failure outcome message kind event';
-    assert.deepEqual(places.split(' ').filter((where) => !text.includes(hostile(where))), []);
+    const places =
+      'member proxy id summary by zone progress wait error step failure outcome message kind event';
+    assert.deepEqual(
+      places.split(' ').filter((where) => !text.includes(hostile(where))),
+      [],
+    );
     assert.equal(await tab.page.locator('body img, body script').count(), 0);
     await isUsable('hostile');
   });
 
   it('stays short with a thousand proxies, and unfolds with the keyboard', async () => {
-    const given = new WatchedCluster(undefined, Array.from({ length: 1_000 }, (_, i) => `app${i + 1}`));
+    const given = new WatchedCluster(
+      undefined,
+      Array.from({ length: 1_000 }, (_, i) => `app${i + 1}`),
+    );
     given.changeProxies((_, i) => (i === 776 ? { error: 'RELOAD has failed' } : {}));
     await open(given, { ...WIDE, colorScheme: 'dark' });
     const proxies = tab.section('Proxies');
@@ -123,7 +137,10 @@ describe('the web page in Chromium, with a made-up cluster', () => {
     await open();
     await tab.shows(tab.verdict, /^All is well/);
     await tab.page.context().setOffline(true);
-    await tab.shows(tab.page.locator('main'), /^ ?This data is stale 127.0.0.1:\d+ does not answer.* Last known: All is well/);
+    await tab.shows(
+      tab.page.locator('main'),
+      /^ ?This data is stale 127.0.0.1:\d+ does not answer.* Last known: All is well/,
+    );
     await eventually(async () => (await tab.page.title()) === 'Stale data · pgcm');
     await tab.photograph('stale');
     await tab.page.context().setOffline(false);

@@ -14,7 +14,10 @@ before(async () => ([patroni, etcd] = await Promise.all([PatroniServers.start(),
 after(() => Promise.all([patroni.stop(), etcd.stop()]));
 
 /** @returns the address of the page */
-async function supervise(test: { after(end: () => Promise<void>): void }, ...more: readonly string[]): Promise<string> {
+async function supervise(
+  test: { after(end: () => Promise<void>): void },
+  ...more: readonly string[]
+): Promise<string> {
   const [api, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
   const options = {
     ...{ 'cluster-manager': 'patroni', 'patroni-urls': patroni.members[0]?.url ?? '' },
@@ -41,14 +44,18 @@ it('the web page shows the members of a Patroni cluster', async (test) => {
     return view?.verdict.level === 'well';
   };
   await eventually(isWell, { limit: 90_000, every: 200 }).catch(() => assert.fail(JSON.stringify(view)));
-  assert.deepEqual(
-    view?.members.map(({ role, link }) => `${role} ${link}`).sort(),
-    ['primary none', 'standby async', 'standby async'],
-  );
+  assert.deepEqual(view?.members.map(({ role, link }) => `${role} ${link}`).sort(), [
+    'primary none',
+    'standby async',
+    'standby async',
+  ]);
 });
 
 it('the option web-page turns the page off, and leaves the metrics on', async (test) => {
   const url = await supervise(test, '--web-page=false');
   const answers = await Promise.all(['', 'page/state', 'metrics'].map((path) => fetch(url + path)));
-  assert.deepEqual(answers.map(({ status }) => status), [404, 404, 200]);
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [404, 404, 200],
+  );
 });

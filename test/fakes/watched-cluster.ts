@@ -62,7 +62,13 @@ export class WatchedCluster {
   constructor(names: readonly string[] = ['pg01', 'pg02', 'pg03'], proxies = ['app01', 'app02']) {
     this.names = names;
     const spec = names.reduce((one, name, i) => withMember(one, name, { zone: `fra-${i + 1}` }), EMPTY_SPEC);
-    this.coordination = new Key<Coordination>(this, { members: [], reports: [], moves: [], maintenance: false, spec });
+    this.coordination = new Key<Coordination>(this, {
+      members: [],
+      reports: [],
+      moves: [],
+      maintenance: false,
+      spec,
+    });
     this.proxies.set({ proxies: proxies.map((id) => proxyOf(id)), problems: [] });
     this.promote(names[0] ?? '');
   }
@@ -85,7 +91,9 @@ export class WatchedCluster {
   }
 
   answer<T>(value: T): Promise<T> {
-    return this.isEtcdDown ? Promise.reject(new PgcmError('unavailable', 'no connection')) : Promise.resolve(value);
+    return this.isEtcdDown
+      ? Promise.reject(new PgcmError('unavailable', 'no connection'))
+      : Promise.resolve(value);
   }
 
   changeProxies(change: (proxy: ProxyState, i: number) => Partial<ProxyState>): void {
@@ -117,7 +125,14 @@ export class WatchedCluster {
   }
 
   ask(phase: PauseRequest['phase']): void {
-    this.request.set({ id: RUN, phase, release: undefined, next: undefined, duration: 25_000, timeout: 5_000 });
+    this.request.set({
+      id: RUN,
+      phase,
+      release: undefined,
+      next: undefined,
+      duration: 25_000,
+      timeout: 5_000,
+    });
   }
 
   pauseProxies(clientsWaiting: number): void {
@@ -140,7 +155,12 @@ export class WatchedCluster {
   #publish(state: 'up' | 'lost'): void {
     this.topology.set({
       ...{ systemIdentifier: '7', timeline: Number(this.#revision) },
-      members: this.#members().map((one) => ({ ...one, address: this.#addressOf(one.name), up: one.online, lag: 0 })),
+      members: this.#members().map((one) => ({
+        ...one,
+        address: this.#addressOf(one.name),
+        up: one.online,
+        lag: 0,
+      })),
       primary: { state, name: this.#primary, since: new Date().toISOString() },
     });
   }
@@ -159,7 +179,11 @@ export class WatchedCluster {
   #inspect(node: string): Promise<NodeInspection> {
     this.inspections += 1;
     if (node === this.#down) return Promise.reject(new PgcmError('unavailable', 'no connection'));
-    const [members, isLost, inRecovery] = [this.#members(), this.#down === this.#primary, node !== this.#primary];
+    const [members, isLost, inRecovery] = [
+      this.#members(),
+      this.#down === this.#primary,
+      node !== this.#primary,
+    ];
     const primary = isLost
       ? ({ kind: 'none', why: 'the primary does not answer' } as const)
       : ({ kind: 'one', name: this.#primary } as const);
@@ -183,7 +207,14 @@ export class WatchedCluster {
     const apis = this.names.map((name) => ({ endpoint: `${name}:8080`, inspect: () => this.#inspect(name) }));
     const { route: routes, topology, coordination, request: requests, proxies, lock } = this;
     return {
-      ...{ routes, topology, coordination, requests, lockView: { owner: lock.read }, followLock: lock.follow },
+      ...{
+        routes,
+        topology,
+        coordination,
+        requests,
+        lockView: { owner: lock.read },
+        followLock: lock.follow,
+      },
       apis: () => Promise.resolve(apis as unknown as readonly NodeApi[]),
       proxies: { list: proxies.read, follow: proxies.follow, seen: () => this.answer([]) },
       journal: { entries: () => this.answer(this.entries) },

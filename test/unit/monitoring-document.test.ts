@@ -27,11 +27,14 @@ describe('the documentation of the metrics', () => {
   });
 
   it('lists each alert, and each alert links to a section of the troubleshooting page', () => {
-    const anchors = headingsIn(textOf('docs/troubleshooting.md')).map((text) => text.toLowerCase().replaceAll(' ', '-'));
+    const anchors = headingsIn(textOf('docs/troubleshooting.md')).map((text) =>
+      text.toLowerCase().replaceAll(' ', '-'),
+    );
     const rules = textOf('monitoring/alerts.yml').split('- alert: ').slice(1);
     assert.equal(document.match(/^\| \[`Pgcm/gm)?.length, rules.length);
     for (const rule of rules) {
-      const [, name = '', anchor = ''] = /^(\w+)[^]*runbook_url: \S+\/troubleshooting\.md#(\S+)/.exec(rule) ?? assert.fail(rule);
+      const [, name = '', anchor = ''] =
+        /^(\w+)[^]*runbook_url: \S+\/troubleshooting\.md#(\S+)/.exec(rule) ?? assert.fail(rule);
       assert.ok(anchors.includes(anchor), anchor);
       assert.ok(document.includes(`[\`${name}\`](troubleshooting.md#${anchor})`), name);
     }

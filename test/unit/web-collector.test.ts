@@ -31,13 +31,20 @@ describe('the data of the web page', () => {
         ['pg03', 'fra-3', 'standby', 'async', '48 kB'],
       ],
     );
-    assert.deepEqual(proxies?.items[0], { id: 'app01', state: 'serving', target: 'pg01', waiting: 0, detail: '' });
+    assert.deepEqual(proxies?.items[0], {
+      id: 'app01',
+      state: 'serving',
+      target: 'pg01',
+      waiting: 0,
+      detail: '',
+    });
   });
 
   it('follows a switchover phase by phase, and then takes the steps from its report', async () => {
     cluster = new WatchedCluster().start();
     await verdict('All is well');
-    const phase = (name: string): Promise<View> => shown((view) => view.switchover?.steps.at(-1)?.name === name);
+    const phase = (name: string): Promise<View> =>
+      shown((view) => view.switchover?.steps.at(-1)?.name === name);
     const id = cluster.takeLock();
     assert.equal((await phase('prepare')).verdict.text, 'A switchover is running');
     cluster.ask('pause');
@@ -148,9 +155,13 @@ describe('what the web page remembers', () => {
 
   it('keeps the peak of a very short wait, in a limited number of samples', () => {
     const track = new WaitTrack();
-    const see = (clientsWaiting: number, at: number): void => track.see([proxyOf('a', { clientsWaiting })], at);
+    const see = (clientsWaiting: number, at: number): void =>
+      track.see([proxyOf('a', { clientsWaiting })], at);
     [0, 3, 9, 0].forEach((clients, i) => see(clients, i === 0 ? 0 : 1_000 + i));
-    assert.deepEqual(track.samples.map(({ clients }) => clients), [0, 9, 0]);
+    assert.deepEqual(
+      track.samples.map(({ clients }) => clients),
+      [0, 9, 0],
+    );
     for (let i = 0; i < 5_000; i += 1) see(i, 2_000 + 100 * i);
     assert.equal(track.samples.length, 400);
   });

@@ -21,7 +21,12 @@ describe('the process behind the web page', () => {
   function start(limits: Partial<FeedLimits> = {}): void {
     const program = temporaryFile(PROGRAM);
     [log, marker] = [new FakeLog(), `${program}.started`];
-    feed = new Feed({ program, input: { marker }, log, limits: { unread: 60_000, silent: 60_000, tick: 20, ...limits } });
+    feed = new Feed({
+      program,
+      input: { marker },
+      log,
+      limits: { unread: 60_000, silent: 60_000, tick: 20, ...limits },
+    });
     const stopping = new AbortController();
     const running = feed.run(stopping.signal);
     stop = () => {

@@ -47,12 +47,25 @@ describe('the paths of the web page', () => {
   });
 
   it('accept addresses and known names', async () => {
-    for (const host of ['localhost:9000', '10.0.0.11:8632', '[::1]:8632', 'db.example.com', 'Db.Example.com.:80'])
+    for (const host of [
+      'localhost:9000',
+      '10.0.0.11:8632',
+      '[::1]:8632',
+      'db.example.com',
+      'Db.Example.com.:80',
+    ])
       assert.equal((await ask('/page/state', { host })).status, 200, host);
   });
 
   it('refuse other names, and say what to do', async () => {
-    for (const host of ['other.example', '127.0.0.1.example', 'localhost.example', 'x.db.example.com', ':80', 'a b']) {
+    for (const host of [
+      'other.example',
+      '127.0.0.1.example',
+      'localhost.example',
+      'x.db.example.com',
+      ':80',
+      'a b',
+    ]) {
       for (const path of ['/', '/page/state']) {
         const { status, body } = await ask(path, { host });
         assert.equal(status, 421, host);
@@ -65,14 +78,24 @@ describe('the paths of the web page', () => {
 
   it('show statements only on loopback, unless the site allows more', async () => {
     assert.match((await ask('/page/state')).body, /4111/);
-    for (const headers of [{ host: 'db.example.com' }, { 'x-forwarded-for': '10.0.0.5' }, { forwarded: 'for=x' }]) {
+    for (const headers of [
+      { host: 'db.example.com' },
+      { 'x-forwarded-for': '10.0.0.5' },
+      { forwarded: 'for=x' },
+    ]) {
       const { body } = await ask('/page/state', headers);
       assert.doesNotMatch(body, /4111|cards/);
       assert.match((JSON.parse(body) as Answer).view?.events[0]?.text ?? '', /pid 7 .* statement is hidden/);
     }
     assert.match((await ask('/page/state', { host: '10.0.0.11' }, open)).body, /4111/);
     const from = (address: string): boolean => isLocal({ address, headers: { host: 'localhost' } });
-    assert.deepEqual(['::1', '::ffff:127.0.0.1', '10.0.0.5', '::1:5', ''].map(from), [true, true, false, false, false]);
+    assert.deepEqual(['::1', '::ffff:127.0.0.1', '10.0.0.5', '::1:5', ''].map(from), [
+      true,
+      true,
+      false,
+      false,
+      false,
+    ]);
   });
 
   it('hide statements in the reports of the first release, and passwords in any text', () => {

@@ -5,7 +5,11 @@ import { Folded, Mark, Section, Time } from './parts.js';
 export function Events({ view: { events } }: { readonly view: View }): VNode {
   return (
     <Section title="Events">
-      {events.length === 0 ? <p class="quiet">None so far.</p> : <Folded items={events} first={5} list={list} />}
+      {events.length === 0 ? (
+        <p class="quiet">None so far.</p>
+      ) : (
+        <Folded items={events} first={5} list={list} />
+      )}
     </Section>
   );
 }

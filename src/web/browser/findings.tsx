@@ -35,7 +35,13 @@ export function Notes({ view }: { readonly view: View }): VNode | null {
   );
 }
 
-function List({ findings, level }: { readonly findings: Some<string>; readonly level?: Level }): VNode | null {
+function List({
+  findings,
+  level,
+}: {
+  readonly findings: Some<string>;
+  readonly level?: Level;
+}): VNode | null {
   const { items, total } = findings;
   if (total === 0) return null;
   const list = (texts: readonly string[]): VNode => (

@@ -3,7 +3,12 @@ import { counted } from '../format.js';
 import type { MemberView, ProxiesView, View } from '../view.js';
 import { Mark, Section } from './parts.js';
 
-const linkTexts = { sync: 'synchronous', async: 'asynchronous', none: 'no WAL', unknown: 'not known' } as const;
+const linkTexts = {
+  sync: 'synchronous',
+  async: 'asynchronous',
+  none: 'no WAL',
+  unknown: 'not known',
+} as const;
 
 /** The way of a write: from the proxies to the primary, and on to the standbys. */
 export function Members({ view: { members, proxies } }: { readonly view: View }): VNode {
@@ -55,7 +60,9 @@ function Clients({ proxies }: { readonly proxies: ProxiesView | undefined }): VN
   return (
     <div class="card clients">
       <h3>{proxies === undefined ? 'Proxies' : counted(proxies.total, 'proxy', 'proxies')}</h3>
-      <p class="quiet">{proxies === undefined ? 'not known' : `${counted(proxies.waiting, 'client')} waiting`}</p>
+      <p class="quiet">
+        {proxies === undefined ? 'not known' : `${counted(proxies.waiting, 'client')} waiting`}
+      </p>
     </div>
   );
 }

@@ -13,7 +13,14 @@ export function Operations({ view: { operations } }: { readonly view: View }): V
             <div>
               <strong>{summary}</strong>
               <p class="quiet">
-                {dueAt === undefined ? 'running' : <>due at <Time at={dueAt} /></>} · for {by}
+                {dueAt === undefined ? (
+                  'running'
+                ) : (
+                  <>
+                    due at <Time at={dueAt} />
+                  </>
+                )}{' '}
+                · for {by}
               </p>
               {steps.length > 0 && (
                 <ol class="progress">

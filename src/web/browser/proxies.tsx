@@ -32,7 +32,8 @@ export function Proxies({ view: { proxies, waits, now, switchover } }: { readonl
       clients + pausing > 0 && at > after && (waits[i + 1]?.at ?? now) > now - CHART_SPAN,
   );
   const from = Math.max(now - CHART_SPAN, waits[0]?.at ?? 0);
-  const rest = total > items.length && `To see all ${counted(total, 'proxy', 'proxies')}, run: pgcm status --verbose`;
+  const rest =
+    total > items.length && `To see all ${counted(total, 'proxy', 'proxies')}, run: pgcm status --verbose`;
   return (
     <Section title="Proxies">
       {total > 5 && (

@@ -17,9 +17,7 @@ export function Switchover({ view: { switchover, waits } }: { readonly view: Vie
     <Section title={level === 'busy' ? 'Switchover' : 'Last switchover'}>
       <p class="lead">
         <Mark level={level} />
-        <strong>
-          {`${from && `from ${from}`}${to && ` to ${to}`}${(from || to) && ': '}${state}`}
-        </strong>
+        <strong>{`${from && `from ${from}`}${to && ` to ${to}`}${(from || to) && ': '}${state}`}</strong>
       </p>
       <p class="quiet">
         <Time at={startedAt} /> · {formatSpan(length)}

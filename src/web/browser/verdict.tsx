@@ -24,12 +24,16 @@ export function Verdict({ view, isStale }: { readonly view: View; readonly isSta
           <dt>Primary</dt>
           <dd>
             {primary || none}
-            {primary !== '' && primarySince !== undefined && <small> for {formatAge(now - primarySince)}</small>}
+            {primary !== '' && primarySince !== undefined && (
+              <small> for {formatAge(now - primarySince)}</small>
+            )}
           </dd>
         </div>
         <div>
           <dt>{knowsEntitled ? 'May be promoted' : 'Synchronous'}</dt>
-          <dd>{names(({ mayBePromoted, link }) => (knowsEntitled ? mayBePromoted : link === 'sync')) || none}</dd>
+          <dd>
+            {names(({ mayBePromoted, link }) => (knowsEntitled ? mayBePromoted : link === 'sync')) || none}
+          </dd>
         </div>
         <div>
           <dt>Clients</dt>

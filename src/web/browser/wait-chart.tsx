@@ -62,7 +62,11 @@ function within(waits: readonly WaitSample[], from: number, to: number): readonl
 function optionsFor(element: HTMLElement): uPlot.Options {
   // Looked up for each drawing, because the viewer can switch to dark mode.
   const colour = (name: string) => (): string => getComputedStyle(element).getPropertyValue(name);
-  const axis = { stroke: colour('--quiet'), ticks: { show: false }, grid: { stroke: colour('--line'), width: 1 } };
+  const axis = {
+    stroke: colour('--quiet'),
+    ticks: { show: false },
+    grid: { stroke: colour('--line'), width: 1 },
+  };
   const paths = uPlot.paths.stepped?.({ align: 1 });
   const steps = { ...(paths && { paths }), points: { show: false } };
   return {
@@ -75,7 +79,12 @@ function optionsFor(element: HTMLElement): uPlot.Options {
     },
     axes: [
       { ...axis, size: 24, space: 60, values: (_, ticks) => ticks.map((tick) => `${tick} s`) },
-      { ...axis, size: LEFT, space: 24, incrs: [0, 1, 2, 3, 4, 5, 6].flatMap((n) => [1, 2, 5].map((m) => m * 10 ** n)) },
+      {
+        ...axis,
+        size: LEFT,
+        space: 24,
+        incrs: [0, 1, 2, 3, 4, 5, 6].flatMap((n) => [1, 2, 5].map((m) => m * 10 ** n)),
+      },
     ],
     series: [
       {},

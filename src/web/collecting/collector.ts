@@ -169,7 +169,9 @@ export class Collector {
       const switchover = this.#switchover.view(checked?.reports ?? [], now);
       if (checked !== undefined) {
         const checkAge = Math.round(monotonic() - checked.at);
-        onView(composeView(checked, this.#live, { host, now, checkAge, switchover, waits: this.#waits.samples }));
+        onView(
+          composeView(checked, this.#live, { host, now, checkAge, switchover, waits: this.#waits.samples }),
+        );
       }
       await sleep(this.#pace.frame, signal);
       // The bar of a running step grows without any news from etcd.

@@ -38,14 +38,25 @@ export function composeView(
     members: membersView(status, live),
     knowsEntitled: status.entitled !== undefined,
     proxies: proxiesView(status, live),
-    operations: unfinished(hasEtcd ? live.coordination?.operations : []).slice(0, MOST_OPERATIONS).map(operationView),
+    operations: unfinished(hasEtcd ? live.coordination?.operations : [])
+      .slice(0, MOST_OPERATIONS)
+      .map(operationView),
     findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
     events: eventsView(reports, entries),
   };
   return { ...parts, verdict: verdictOf(parts, status) };
 }
 
-function operationView({ id, summary, by, phase, at, requestedAt, steps, waitsFor }: Operation): OperationView {
+function operationView({
+  id,
+  summary,
+  by,
+  phase,
+  at,
+  requestedAt,
+  steps,
+  waitsFor,
+}: Operation): OperationView {
   const dueAt = phase === '' ? Date.parse(at ?? requestedAt) : undefined;
   return { id, summary, by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
 }

@@ -7,7 +7,8 @@ import type { Live } from './live.js';
 
 export function membersView(status: ClusterStatus, { coordination, topology }: Live): readonly MemberView[] {
   // The checks wait while a failover runs, so only the watch knows of the loss.
-  const lost = topology?.primary.state === 'lost' && status.lock !== undefined ? topology.primary.name : undefined;
+  const lost =
+    topology?.primary.state === 'lost' && status.lock !== undefined ? topology.primary.name : undefined;
   return status.members.map((member) => {
     const { name, address, timeline, lag } = member;
     const { zone, maintenance } = memberIn(coordination?.spec, name);

@@ -17,7 +17,13 @@ export function proxiesView(status: ClusterStatus, live: Live): ProxiesView | un
     ...registered.map((proxy) => {
       const address = proxy.route?.address ?? '';
       const [state, detail] = stateOf(proxy, published?.address);
-      return { id: proxy.id, state, target: names.get(address) ?? address, waiting: proxy.clientsWaiting, detail };
+      return {
+        id: proxy.id,
+        state,
+        target: names.get(address) ?? address,
+        waiting: proxy.clientsWaiting,
+        detail,
+      };
     }),
     ...status.vanished
       .filter(({ id }) => !ids.has(id))

@@ -67,7 +67,8 @@ function phaseOf({ request, route, proxies, coordination }: Live, run: Run): str
   const all = proxies?.proxies ?? [];
   const paused = all.filter(({ pause }) => pause.kind === 'paused').length;
   // After `abort`, the switchover either tries again, or undoes its work.
-  if (request.phase !== 'pause') return paused > 0 ? 'release' : request.phase === 'abort' ? 'wait' : 'rejoin';
+  if (request.phase !== 'pause')
+    return paused > 0 ? 'release' : request.phase === 'abort' ? 'wait' : 'rejoin';
   if (run.route !== undefined && route !== undefined && revisionOf(route) > run.route) return 'release';
   return paused === all.length || (coordination?.moves.length ?? 0) > 0 ? 'migrate' : 'pause';
 }

@@ -20,7 +20,8 @@ export class WaitTrack {
     const last = this.#samples.at(-1);
     if (last?.clients === clients && last.proxies === proxies) return;
     // A falling value gets a sample of its own, or a short wait would vanish.
-    const replaces = last !== undefined && now - last.at < RESOLUTION && clients >= last.clients && proxies >= last.proxies;
+    const replaces =
+      last !== undefined && now - last.at < RESOLUTION && clients >= last.clients && proxies >= last.proxies;
     const at = replaces ? last.at : Math.max(now, (last?.at ?? 0) + 1);
     const kept = replaces ? this.#samples.slice(0, -1) : this.#samples;
     this.#samples = [...kept, { at, clients, proxies }].slice(-MOST_SAMPLES);

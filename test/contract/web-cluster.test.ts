@@ -61,10 +61,10 @@ describe('the web page in Chromium, with a real cluster', () => {
     assert.equal(collectors(), 1);
   });
 
-  it('shows an operation, and the zones that it has set', async () => {
+  it('shows the zones that an operation has set, and its event', async () => {
     for (const [i, { name }] of monitored.cluster.members.entries()) {
-      const { status, stderr } = await host.pgcm('member', 'set', name, `zone=fra-${i + 1}`);
-      assert.equal(status, 0, stderr);
+      const { status, stdout, stderr } = await host.pgcm('member', 'set', name, `zone=fra-${i + 1}`);
+      assert.equal(status, 0, stdout + stderr);
     }
     await tab.shows(tab.member('pg03'), /zone fra-3/);
     await tab.shows(tab.section('Events'), /member set pg03 zone=fra-3: done/);

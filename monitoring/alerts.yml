@@ -128,6 +128,14 @@ groups:
           summary: '{{ $labels.instance }}: WAL does not reach the archive. Check archive_command.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
 
+      - alert: PgcmBackupProblem
+        expr: max by (job) (pgcm_backup_problems) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }}: a backup or its verification has failed, or is overdue. Run pgcm backup list.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#backups-fail
+
       - alert: PgcmSlotBehind
         expr: pgcm_slot_retained_bytes > 1e10 or pgcm_slot_xmin_age > 1e7
         for: 15m

@@ -1,4 +1,4 @@
-import { backupStanding } from '../domain/backup-standing.js';
+import { backupStanding, type BackupPicture } from '../domain/backup-standing.js';
 import { oneLine } from '../domain/one-line.js';
 import type { Obstacle } from '../domain/inspection.js';
 import type { Route } from '../domain/route.js';
@@ -52,6 +52,8 @@ export interface ClusterStatus {
   readonly entitled: readonly string[] | undefined;
   /** What pgcm is currently doing or waiting for on each member. Only native clusters report this. */
   readonly doing: readonly { readonly member: string; readonly text: string }[];
+  /** Undefined unless pgcm makes backups. */
+  readonly backups: BackupPicture | undefined;
   readonly obstacles: readonly Obstacle[];
   /** The expiry time of the TLS certificate of each `pgcm supervise`. Hosts without a certificate are left out. */
   readonly certificates: readonly { readonly host: string; readonly expires: string }[];
@@ -182,11 +184,9 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
 
 function expiryProblem({ host, expires }: ClusterStatus['certificates'][number]): Problem {
   return {
-    ...{
-      kind: 'certificate',
-      subject: '',
-      text: `the certificate of ${host} expires on ${expires.slice(0, 10)}`,
-    },
+    kind: 'certificate',
+    subject: '',
+    text: `the certificate of ${host} expires on ${expires.slice(0, 10)}`,
     wayOut: `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`,
   };
 }

@@ -1,6 +1,8 @@
 import type { BackupNews, BackupPolicy } from './backup.js';
 import { newsOf } from './backup-schedule.js';
 import type { Coordination } from './coordination.js';
+import { oneLine } from './one-line.js';
+import type { Finding } from './switchover.js';
 import type { Milliseconds } from './time.js';
 
 export interface BackupAges {
@@ -30,9 +32,23 @@ export function ago(age: Milliseconds | undefined): string {
   return `${Math.floor(age / size)} ${unit} ago`;
 }
 
+/** The times are RFC 3339 timestamps. */
+export interface BackupPicture {
+  readonly location: string;
+  readonly count: number;
+  readonly restorableFrom: string | undefined;
+  readonly backedUpAt: string | undefined;
+  readonly archivedAt: string | undefined;
+  readonly verifiedAt: string | undefined;
+  /** What the members are doing for the backups right now. */
+  readonly jobs: readonly string[];
+}
+
 export interface BackupStanding {
-  readonly wrong: readonly string[];
+  readonly problems: readonly Omit<Finding, 'weight'>[];
   readonly notes: readonly string[];
+  /** Undefined while backups are off. */
+  readonly picture: BackupPicture | undefined;
 }
 
 /** What `pgcm status` and `pgcm backup list` say about the backups. */
@@ -44,42 +60,55 @@ export function backupStanding(
   const kept =
     spec?.restored &&
     `${spec.restored.keeper} keeps the data from before the restore. To delete it, run: pgcm restore --discard`;
-  const always = kept === undefined ? [] : [kept];
+  const notes = kept === undefined ? [] : [kept];
   if (spec?.backup?.isOn !== true) {
     const isNative = reports.length > 0 && reports.every(({ obeys }) => obeys);
-    return {
-      wrong: [],
-      notes: [
-        ...(isNative ? ['pgcm makes no backups of this cluster. To begin, see: pgcm backup --help'] : []),
-        ...always,
-      ],
-    };
+    const none = isNative ? ['pgcm makes no backups. To begin, see: pgcm backup --help'] : [];
+    return { problems: [], notes: [...none, ...notes], picture: undefined };
   }
   const news = newsOf(known);
-  const { backup, archived, verified } = agesOf(news, now);
-  const jobs = reports.flatMap(({ name, job }) =>
-    job === undefined ? [] : `${job.kind} on ${name}: ${job.step}, ${job.percent} %`,
-  );
-  const summary = `last backup: ${ago(backup)}; last archived WAL: ${ago(archived)}; last verified restore: ${ago(verified)}`;
-  return { wrong: problemsOf(spec.backup, news, now), notes: [summary, ...jobs, ...always] };
+  const backups = news.state?.backups ?? [];
+  const picture = {
+    location: spec.backup.location,
+    count: backups.length,
+    restorableFrom: backups[0]?.endedAt,
+    backedUpAt: backups.at(-1)?.endedAt,
+    archivedAt: news.state?.archivedAt,
+    verifiedAt: news.verified?.lastGood?.at,
+    jobs: reports.flatMap(({ name, job }) =>
+      job === undefined ? [] : oneLine(`${job.kind} on ${name}: ${job.step}, ${job.percent} %`),
+    ),
+  };
+  return { problems: problemsOf(spec.backup, news, now), notes, picture };
 }
 
 /** A backup takes a while, and may have to make way for an operation. */
 const GRACE: Milliseconds = 3_600_000;
 
-function problemsOf({ every, verifyEvery }: BackupPolicy, news: BackupNews, now: number): readonly string[] {
+function problemsOf(
+  { every, verifyEvery }: BackupPolicy,
+  news: BackupNews,
+  now: number,
+): BackupStanding['problems'] {
   const { state, verified } = news;
   const ages = agesOf(news, now);
   const isLate = (age: Milliseconds | undefined, span: Milliseconds): boolean =>
     span > 0 && (age ?? 0) > 2 * span + GRACE;
-  return [
-    state?.problem && `the backup repository has a problem: ${state.problem}`,
-    state?.last?.problem &&
-      `the last backup has failed: ${state.last.problem}. To try again, run: pgcm backup now`,
-    isLate(ages.backup, every) && `the last backup is from ${ago(ages.backup)}. Run: pgcm backup now`,
-    verified?.last.problem &&
-      `the last test of a restore has failed: ${verified.last.problem}. To try again, run: pgcm backup verify`,
-    isLate(ages.verified, verifyEvery) &&
-      `the last verified restore is from ${ago(ages.verified)}. Run: pgcm backup verify`,
-  ].filter((text) => typeof text === 'string' && text !== '') as readonly string[];
+  const all = [
+    [
+      state?.problem && `the backup repository has a problem: ${state.problem}`,
+      'repair it, and then run: pgcm backup now',
+    ],
+    [state?.last?.problem && `the last backup has failed: ${state.last.problem}`, 'run: pgcm backup now'],
+    [isLate(ages.backup, every) && `the last backup is from ${ago(ages.backup)}`, 'run: pgcm backup now'],
+    [
+      verified?.last.problem && `the last test of a restore has failed: ${verified.last.problem}`,
+      'run: pgcm backup verify',
+    ],
+    [
+      isLate(ages.verified, verifyEvery) && `the last verified restore is from ${ago(ages.verified)}`,
+      'run: pgcm backup verify',
+    ],
+  ] as const;
+  return all.flatMap(([text, wayOut]) => (text ? { kind: 'backup', subject: '', text, wayOut } : []));
 }

@@ -165,7 +165,7 @@ function ofBackups({ coordination }: SuperviseMetricsSources): readonly Metric[]
       'Number of problems with the backups that pgcm status reports. Missing without backups.',
       () => {
         const found = known();
-        return found && backupStanding(found, Date.now()).wrong.length;
+        return found && backupStanding(found, Date.now()).problems.length;
       },
     ),
   ];

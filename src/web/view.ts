@@ -1,3 +1,4 @@
+import type { BackupPicture } from '../domain/backup-standing.js';
 import type { Milliseconds } from '../domain/time.js';
 
 /*
@@ -34,6 +35,8 @@ export interface View {
   /** The running switchover, or else the last one. */
   readonly switchover: SwitchoverView | undefined;
   readonly operations: readonly OperationView[];
+  /** Undefined unless pgcm makes backups. */
+  readonly backups: BackupPicture | undefined;
   readonly findings: Readonly<Record<'wrong' | 'unknown' | 'notes', Some<string>>>;
   /** The newest comes first. */
   readonly events: readonly EventView[];

@@ -65,6 +65,7 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmDiskFull', { 'pg01 pgcm_disk_free_bytes disk=wal': 9 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_failing queue=spool': 1 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_oldest_waiting_seconds queue=spool': 400 }],
+  ['PgcmBackupProblem', { 'pg02 pgcm_backup_problems': 1 }],
   ['PgcmSlotBehind', { 'pg01 pgcm_slot_retained_bytes slot=pg02': 2e10 }],
   ['PgcmSlotBehind', { 'pg01 pgcm_slot_xmin_age slot=pg02': 2e7 }],
   ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_checksum of=postgres': 6 }],

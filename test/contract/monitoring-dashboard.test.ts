@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
@@ -92,10 +92,11 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
   });
 
   it('gets data for every query, with the labels that its legend needs', async () => {
-    // The restart includes a switchover.
-    const change = ['config', 'set', 'archive_mode=on', 'archive_command=true', '--restart'];
-    const { status, stdout, stderr } = await (await monitored.cluster.primary()).pgcm(...change);
-    assert.equal(status, 0, stdout + stderr);
+    mkdirSync(join(folder.path, 'backups'));
+    for (const command of [['backup', 'setup', join(folder.path, 'backups')], ['failover']]) {
+      const { status, stdout, stderr } = await (await monitored.cluster.primary()).pgcm(...command);
+      assert.equal(status, 0, stdout + stderr);
+    }
     assert.ok(queries.length > 20);
     await becomes([], async () => {
       const lacking: string[] = [];

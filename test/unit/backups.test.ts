@@ -58,8 +58,8 @@ describe('the schedule of backups', () => {
       flushed: '',
     };
     const known = { reports: [], spec: { ...EMPTY_SPEC, backup: policy }, backups: { state, requests: [] } };
-    assert.deepEqual(backupStanding(known, 1.5 * DAY).wrong, []);
-    assert.match(backupStanding(known, 3.5 * DAY).wrong.join(), /last backup is from 3 d ago/);
+    assert.deepEqual(backupStanding(known, 1.5 * DAY).problems, []);
+    assert.match(backupStanding(known, 3.5 * DAY).problems[0]?.text ?? '', /last backup is from 3 d ago/);
   });
 });
 

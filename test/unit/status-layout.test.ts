@@ -22,6 +22,7 @@ const pg02: MemberStatus = { ...at(2), ...standby, syncState: 'sync' };
 const pg03: MemberStatus = { ...at(3), ...standby, syncState: 'async' };
 
 const healthy: ClusterStatus = {
+  backups: undefined,
   ...{ takenAt: '2026-01-01T03:10:00Z', wrong: [], unknown: [], problems: [], gaps: [], notes: [] },
   route: { address: parseAddress('10.77.0.11'), revision: 1n, since: '2026-01-01T00:00:00Z' },
   members: [pg01, pg02, pg03],

@@ -1,8 +1,8 @@
+import { describeFinding } from '../../checks/findings/finding.js';
 import { describePolicy, type BackupPolicy } from '../../domain/backup.js';
 import { newsOf } from '../../domain/backup-schedule.js';
 import { backupStanding } from '../../domain/backup-standing.js';
 import type { Coordination } from '../../domain/coordination.js';
-import { oneLine } from '../../domain/one-line.js';
 import { backupState, verifyState } from '../../etcd/stores/backup-records.js';
 import { localTime } from '../operations/time.js';
 import { columns } from '../text/format.js';
@@ -39,7 +39,7 @@ export function listText(known: Coordination, policy: BackupPolicy, now: number)
     good === undefined
       ? 'No restore has been verified yet.'
       : `The last verified restore was at ${time(good.at)} on ${good.member}. It took ${Math.ceil(good.elapsed / 1_000)} s.`,
-    ...backupStanding(known, now).wrong.map((text) => `Problem: ${oneLine(text)}`),
+    ...backupStanding(known, now).problems.map((problem) => `Problem: ${describeFinding(problem)}`),
   ];
   return `${lines.join('\n')}\n`;
 }

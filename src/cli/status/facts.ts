@@ -18,7 +18,19 @@ export function mainFacts(status: ClusterStatus): readonly Line[] {
   return [
     ...(entitled === undefined ? [] : [fact('Failover', successorsText(entitled, status))]),
     fact('Clients', clientsText(status)),
+    ...backupFacts(status),
     ...(typeof lock === 'object' ? [fact('Running', holderText(lock, status.takenAt))] : []),
+  ];
+}
+
+function backupFacts({ backups, takenAt }: ClusterStatus): readonly Line[] {
+  if (backups === undefined) return [];
+  const ago = (time: string | undefined): string =>
+    time === undefined ? 'never' : `${age(time, takenAt)} ago`;
+  const { backedUpAt, archivedAt, verifiedAt, jobs } = backups;
+  return [
+    fact('Backups', `made ${ago(backedUpAt)}, WAL archived ${ago(archivedAt)}, verified ${ago(verifiedAt)}`),
+    ...jobs.map((job) => fact('Running', job)),
   ];
 }
 

@@ -107,6 +107,17 @@ export const clusterStatus = new JsonRecord(
       100,
       'The current activity of pgcm on each member. Only native clusters report this.',
     ),
+    backups: object({
+      location: text(2_000, 'The folder, or s3://BUCKET/PATH.'),
+      count: count('The number of backups in the repository.'),
+      restorable_from: date('The earliest time that can be restored. Missing without a backup.').optional(),
+      backed_up_at: date('The end of the last backup. Missing if there is none.').optional(),
+      archived_at: date('When the primary last archived WAL. Missing if not known.').optional(),
+      verified_at: date('The end of the last verified restore. Missing if there is none.').optional(),
+      jobs: list(text(1_000, ''), 100, 'The backups, verifications and restores that are running.'),
+    })
+      .optional()
+      .meta({ description: 'Missing unless pgcm makes backups.' }),
     obstacles: list(
       obstacle,
       100,

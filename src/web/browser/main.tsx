@@ -2,6 +2,7 @@ import { render, type VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { formatAge } from '../format.js';
 import type { View } from '../view.js';
+import { Backups } from './backups.js';
 import { Events } from './events.js';
 import { Findings, Notes } from './findings.js';
 import { Members } from './members.js';
@@ -22,6 +23,7 @@ function Sections({ view }: { readonly view: View }): VNode {
         <div>
           <Operations view={view} />
           <Switchover view={view} />
+          <Backups view={view} />
           <Notes view={view} />
         </div>
         <div>

@@ -41,6 +41,7 @@ export function composeView(
     operations: unfinished(hasEtcd ? live.coordination?.operations : [])
       .slice(0, MOST_OPERATIONS)
       .map(operationView),
+    backups: status.backups,
     findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
     events: eventsView(reports, entries),
   };

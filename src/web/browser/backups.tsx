@@ -1,0 +1,40 @@
+import type { VNode } from 'preact';
+import { counted, formatAge } from '../format.js';
+import type { View } from '../view.js';
+import { Mark, Section, Time } from './parts.js';
+
+export function Backups({ view: { backups, now } }: { readonly view: View }): VNode | null {
+  if (backups === undefined) return null;
+  const { location, count, restorableFrom, jobs } = backups;
+  const ages = [
+    ['Last backup', backups.backedUpAt],
+    ['Last archived WAL', backups.archivedAt],
+    ['Last verified restore', backups.verifiedAt],
+  ] as const;
+  return (
+    <Section title="Backups">
+      <dl class="ages">
+        {ages.map(([name, time]) => (
+          <div key={name}>
+            <dt class="quiet">{name}</dt>
+            <dd>{time === undefined ? 'never' : `${formatAge(now - Date.parse(time))} ago`}</dd>
+          </div>
+        ))}
+      </dl>
+      {jobs.map((job) => (
+        <p>
+          <Mark level="busy" /> {job}
+        </p>
+      ))}
+      <p class="quiet">
+        {counted(count, 'backup')} in {location}
+        {restorableFrom !== undefined && (
+          <>
+            {' '}
+            · restorable from <Time at={Date.parse(restorableFrom)} />
+          </>
+        )}
+      </p>
+    </Section>
+  );
+}

@@ -19,6 +19,7 @@ const options = {
   'report-seconds': { type: 'string', default: '10' },
   delay: { type: 'string' },
   against: { type: 'string' },
+  backups: { type: 'boolean', default: false },
   block: { type: 'string' },
   proxies: { type: 'string' },
   puts: { type: 'string', default: '50' },
@@ -45,15 +46,16 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['before', ['switchover']],
   ['after', ['switchover']],
   ['against', ['switchover', 'loss', 'idle']],
+  ['backups', ['switchover', 'loss', 'idle']],
 ];
 
 /** At most one option of each list may be given. */
 const exclusive: readonly (readonly Option[])[] = [
   ['pgbench', 'proxies', 'busy', 'report'],
   ['pgbench', 'proxies', 'busy', 'delay'],
-  ['pgbench', 'proxies', 'against'],
-  ['against', 'name'],
-  ['against', 'keep'],
+  ['pgbench', 'proxies', 'against', 'backups'],
+  ['against', 'backups', 'name'],
+  ['against', 'backups', 'keep'],
 ];
 
 /** @throws UsageError if the command line is wrong */
@@ -74,8 +76,10 @@ export function readOptions(args: readonly string[]): Arguments {
     if (one !== undefined && other !== undefined)
       throw new UsageError(`--${one} and --${other} cannot be combined (see --help)`);
   }
-  if (isGiven('block') && !isGiven('against')) throw new UsageError('--block needs --against (see --help)');
-  if (values.busy && (values.cluster ?? 'native') !== 'native')
-    throw new UsageError('--busy needs a native cluster (see --help)');
+  if (isGiven('block') && !isGiven('against') && !values.backups)
+    throw new UsageError('--block needs --against or --backups (see --help)');
+  const needsNative = (['busy', 'backups'] as const).find(isGiven);
+  if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
+    throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);
   return { values, positionals };
 }

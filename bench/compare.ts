@@ -1,4 +1,5 @@
-/** `--against`: measures this checkout and another commit in alternation. */
+/** `--against` and `--backups`: measure two clusters in alternation. */
+import { prepareBackups } from './backups.js';
 import { runNumbers, type Benchmark, type Block } from './benchmark.js';
 import { buildOf } from './other-build.js';
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
@@ -37,6 +38,23 @@ export async function compare<Run, Report>(
     (block.isOtherBuild ? other : own).push(...measured);
   }
   return { commit, current: benchmark.report(own), against: benchmark.report(other) };
+}
+
+export async function compareBackups<Run, Report>(
+  benchmark: Benchmark<Run, Report>,
+  choice: PlaygroundChoice,
+  { runs, runsPerBlock }: Omit<CompareOptions, 'against'>,
+): Promise<{ readonly with_backups: Report; readonly without_backups: Report }> {
+  const [on, off]: [Run[], Run[]] = [[], []];
+  for (const { numbers, isOtherBuild: isOff } of alternate(runs, runsPerBlock)) {
+    choice.log(`== ${isOff ? 'without' : 'with'} backups`);
+    const measured = await withPlayground(choice, async (playground) => {
+      await prepareBackups(playground, !isOff, choice.signal);
+      return benchmark.measure(playground, { numbers, isOtherBuild: false });
+    });
+    (isOff ? off : on).push(...measured);
+  }
+  return { with_backups: benchmark.report(on), without_backups: benchmark.report(off) };
 }
 
 /** Orders the blocks as A B B A A B ..., so that a machine that slowly changes its speed favours neither build. */

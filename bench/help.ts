@@ -12,6 +12,8 @@ Benchmarks
               Markdown. docs/benchmarks.md explains how each cluster is set up.
   restart     How long must clients wait during \`pgcm restart\`, compared with a switchover, and with
               \`patronictl restart\`? It has the options of \`peers\`.
+  backup      How long do a backup and a restore take, compared with pgBackRest alone? It measures a database of
+              --pgbench-scale and one of a tenth of that, --runs times each.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
@@ -113,7 +115,8 @@ Options of \`switchover\`, \`loss\` and \`idle\`
   --keep              if the benchmark succeeds, do not remove the new playground
   --against COMMIT    also measure this commit of the git history. The two builds take turns, and each makes --runs
                       runs (idle: 2). Not with --name, --keep, --pgbench or --proxies.
-  --block N           with --against: how many runs a build makes in one turn, on a new playground (5; idle: 1)
+  --backups           like --against, but compares a native cluster with backups and one without
+  --block N           with --against or --backups: how many runs a side makes in one turn, on a new playground (5; idle: 1)
 
 Options of all benchmarks except \`routes\` and \`outage\`
   --release NAME      Debian release of the hosts: bookworm or trixie ($PGCM_RELEASE if set, else this machine's)

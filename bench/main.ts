@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- switchover|loss|peers|routes|idle|outage|start|pooler|restart`. The last line on standard output is the
+ * `npm run bench -- BENCHMARK`. The last line on standard output is the
  * report, a JSON object.
  */
 import { readOptions } from './arguments.js';
@@ -26,6 +26,7 @@ const benchNames = [
   'start',
   'pooler',
   'restart',
+  'backup',
 ] as const;
 
 const status = await runProgram('bench', async (signal) => {

@@ -1,10 +1,11 @@
-/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss` or `idle`. */
+/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss`, `idle` or `backup`. */
 import { clusterNames } from '../playground/clusters/kinds.js';
 import { agentNames } from '../playground/plan.js';
 import type { Values } from './arguments.js';
+import { benchBackup } from './backups.js';
 import { runNumbers, type Benchmark } from './benchmark.js';
 import { busyBenchmark } from './busy.js';
-import { compare } from './compare.js';
+import { compare, compareBackups } from './compare.js';
 import { delayed } from './delayed.js';
 import { faultNames } from './faults.js';
 import { idleBenchmark } from './idle.js';
@@ -15,14 +16,18 @@ import type { SwitchoverOptions } from './switchover-run.js';
 import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from './switchover.js';
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
 
-type Name = 'switchover' | 'loss' | 'idle';
+type Name = 'switchover' | 'loss' | 'idle' | 'backup';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
 
 /** @returns the report */
 export function benchOnPlayground(bench: Name, values: Values, output: Output): Promise<object> {
-  const choice = choosePlayground(values, output);
+  const choice = choosePlayground(bench === 'backup' ? { ...values, cluster: 'native' } : values, output);
   const isIdle = bench === 'idle';
   const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
+  if (bench === 'backup')
+    return withPlayground(choice, (playground) =>
+      benchBackup(playground, { runs, scale: scaleOf(values), ...output }),
+    );
   const proxies = wholeNumber('proxies', values.proxies ?? '0', 0);
   if (bench === 'switchover' && (values.pgbench || proxies > 0)) {
     const options = { ...switchoverOptions(values, output), runs };
@@ -36,10 +41,10 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
   const plain = chooseBenchmark(bench, values, output);
   const benchmark: Benchmark<unknown, object> =
     values.delay === undefined ? plain : delayed(plain, milliseconds('delay', values.delay));
-  if (values.against !== undefined) {
-    const runsPerBlock = wholeNumber('block', values.block ?? (isIdle ? '1' : '5'), 1);
+  const runsPerBlock = wholeNumber('block', values.block ?? (isIdle ? '1' : '5'), 1);
+  if (values.against !== undefined)
     return compare(benchmark, choice, { against: values.against, runs, runsPerBlock });
-  }
+  if (values.backups) return compareBackups(benchmark, choice, { runs, runsPerBlock });
   const block = { numbers: runNumbers(isIdle ? 1 : runs), isOtherBuild: false };
   return withPlayground(choice, async (playground) =>
     benchmark.report(await benchmark.measure(playground, block)),
@@ -50,7 +55,11 @@ function choosePlayground(values: Values, { print, signal }: Output): Playground
   return {
     name: values.name ?? 'bench',
     up: {
-      cluster: oneOf('cluster', values.cluster ?? (values.busy ? 'native' : 'pacemaker'), clusterNames),
+      cluster: oneOf(
+        'cluster',
+        values.cluster ?? (values.busy || values.backups ? 'native' : 'pacemaker'),
+        clusterNames,
+      ),
       agent: oneOf('agent', values.agent, agentNames),
       release: values.release,
     },
@@ -97,11 +106,11 @@ function switchoverOptions(values: Values, output: Output): SwitchoverOptions {
   };
 }
 
-function defaultSeconds({ pgbench, busy, against }: Values): { before: string; after: string } {
+function defaultSeconds({ pgbench, busy, against, backups }: Values): { before: string; after: string } {
   // pgbench needs time to make buffers dirty.
   if (pgbench) return { before: '10', after: '10' };
   if (busy) return { before: '6', after: '5' };
-  return against === undefined ? { before: '3', after: '3' } : { before: '1', after: '1' };
+  return against === undefined && !backups ? { before: '3', after: '3' } : { before: '1', after: '1' };
 }
 
 function scaleOf(values: Values): number {

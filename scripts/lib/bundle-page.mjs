@@ -1,12 +1,12 @@
 // Builds the files that browsers get for the web page. They need nothing from the internet.
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { build } from 'rolldown';
 import { inRepository, repository } from './checkout.mjs';
 
 const source = inRepository('src/web/browser');
 
-/** @returns the paths of the bundled modules, relative to the checkout */
+/** @returns the absolute paths of the bundled modules */
 export async function bundlePage(target) {
   const { output } = await build({
     cwd: repository,
@@ -22,5 +22,5 @@ export async function bundlePage(target) {
     ...['page.css', 'sections.css', 'members.css'].map((name) => join(source, name)),
   ];
   writeFileSync(join(target, 'main.css'), styles.map((file) => readFileSync(file, 'utf8')).join('\n'));
-  return output.flatMap(({ moduleIds = [] }) => moduleIds.map((module) => relative(repository, module)));
+  return output.flatMap(({ moduleIds = [] }) => moduleIds);
 }

@@ -29,9 +29,9 @@ const { output } = await build({
 });
 cpSync(inRepository('node_modules/etcd3/proto'), join(target, 'etcd'), { recursive: true });
 const modules = [
-  ...output.flatMap(({ moduleIds = [] }) => moduleIds.map((module) => relative(checkout, module))),
+  ...output.flatMap(({ moduleIds = [] }) => moduleIds),
   ...(await bundlePage(join(target, 'web'))),
-];
+].map((module) => relative(checkout, module));
 const folders = new Set(modules.flatMap((module) => library.exec(module)?.[0] ?? []));
 writeFileSync(join(checkout, libraryList), `${JSON.stringify([...folders].sort())}\n`);
 writeFileSync(join(target, 'LICENSES.txt'), licenceTexts(checkout));

@@ -109,7 +109,10 @@ export class MemberData {
       Math.max(highest, route.highest) + TIMELINES_AHEAD,
       onProgress,
       signal,
-    );
+    ).catch(async (error: unknown) => {
+      await this.dropPrepared();
+      throw error;
+    });
     await saveConfiguration(this.#options);
     await restoreConfiguration(this.#options, folder);
     await makeStandby(this.#options, undefined, folder);

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { env } from 'node:process';
 import { z } from 'zod';
 import type { Backup, Repository } from '../domain/backup.js';
 import { PgcmError } from '../domain/errors.js';
@@ -214,7 +215,7 @@ export class PgBackRest {
     const environment = [
       '-i',
       'LC_ALL=C',
-      `PATH=${process.env['PATH'] ?? '/usr/bin'}`,
+      `PATH=${env['PATH'] ?? '/usr/bin'}`,
       `${DATA_DIRECTORY_VARIABLE}=${data}`,
     ];
     const result = await exec('env', [...environment, 'pgbackrest', `--config=${this.#file}`, ...args], {

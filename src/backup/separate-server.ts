@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { env } from 'node:process';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import {
@@ -102,7 +103,7 @@ export class SeparateServer {
         stdio: ['ignore', output.fd, output.fd],
         detached: true,
         cwd: '/',
-        env: { ...process.env, [DATA_DIRECTORY_VARIABLE]: data, NOTIFY_SOCKET: undefined },
+        env: { ...env, [DATA_DIRECTORY_VARIABLE]: data, NOTIFY_SOCKET: undefined },
       });
       await once(child, 'spawn');
       child.unref();

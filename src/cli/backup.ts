@@ -1,3 +1,4 @@
+import { getuid } from 'node:process';
 import { describePolicy, type BackupPolicy } from '../domain/backup.js';
 import { newsOf } from '../domain/backup-schedule.js';
 import { PgcmError } from '../domain/errors.js';
@@ -168,7 +169,7 @@ function list({ context: { config, stdout }, known, spec }: Given): Promise<numb
 async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<number> {
   const policy = policyOf(spec);
   const repository = await new EtcdBackupStore(etcd).repository(policy.repository, signal);
-  const secrets = process.getuid?.() === 0 ? await readSecrets(new System(signal)) : undefined;
+  const secrets = getuid?.() === 0 ? await readSecrets(new System(signal)) : undefined;
   stdout.write(kitText({ repository, policy, secrets }));
   return 0;
 }

@@ -141,9 +141,9 @@ async function rollback(given: Given): Promise<number> {
   requireWords(words, [0, 1], 'pgcm config rollback [REVISION]');
   // Maintenance says what somebody is doing on a host right now, so it never goes back.
   const restored = (old: Spec): Spec =>
-    [...old.members, ...now.members].reduce(
+    [...old.members, ...now.members].reduce<Spec>(
       (spec, { name }) => withMember(spec, name, { maintenance: memberIn(now, name).maintenance }),
-      { ...old, backup: now.backup, restored: now.restored } as Spec,
+      { ...old, backup: now.backup, restored: now.restored },
     );
   const versions = (await versionsOf(given)).map(({ spec }) => spec);
   const isComplete = now.revision === 0 || versions.at(-1)?.revision === 1;

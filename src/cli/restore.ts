@@ -1,4 +1,5 @@
-import { createInterface } from 'node:readline/promises';
+import { stdin } from 'node:process';
+import { createInterface } from 'node:readline';
 import type { Repository } from '../domain/backup.js';
 import { ago } from '../domain/backup-standing.js';
 import { PgcmError } from '../domain/errors.js';
@@ -107,13 +108,18 @@ async function confirmed(context: Context, opened: Opened, given: Wish, loss: st
   if (config['dry-run'] || (config.yes && flags?.has('yes') === true)) return request(context, opened, wish);
   const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish);
   if (status !== 0) return status;
-  if (!process.stdin.isTTY)
+  if (!stdin.isTTY)
     throw new PgcmError(
       'refused',
       'nothing is changed, because there is no terminal to confirm in. Add --yes',
     );
-  const terminal = createInterface({ input: process.stdin, output: process.stderr, terminal: false });
-  const answer = await terminal.question('Type "yes" to go on: ', { signal }).finally(() => terminal.close());
+  const terminal = createInterface({ input: stdin, terminal: false, signal });
+  stderr.write('Type "yes" to go on: ');
+  // Unlike `question`, this also ends at Ctrl-D.
+  const typed = await terminal[Symbol.asyncIterator]()
+    .next()
+    .finally(() => terminal.close());
+  const answer = typed.done === true ? '' : typed.value;
   if (answer.trim() !== 'yes') throw new PgcmError('refused', 'nothing is changed');
   return request(context, opened, wish);
 }

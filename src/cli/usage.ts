@@ -83,16 +83,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm backup setup s3://backups/shop --s3-region eu-west-1 --encrypt',
       'pgcm backup list',
     ],
-    options: [
-      'encrypt',
-      's3-endpoint',
-      's3-region',
-      'backup-time',
-      'keep-backups',
-      'full',
-      'dry-run',
-      'json',
-    ],
+    options: ['encrypt', 's3-endpoint', 's3-region', 'backup-time', 'keep-backups', 'full', 'json'],
   },
   restore: {
     examples: [

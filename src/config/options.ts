@@ -1172,7 +1172,7 @@ export const options = {
       '(ocf:heartbeat:pgsql), the old primary then stays down until an administrator starts it.',
   }),
   to: option({
-    kind: text({ empty: 'allowed' }, 'TARGET'),
+    kind: text({ empty: 'allowed' }, 'NODE|TIME'),
     default: '',
     commands: ['failover', 'restore', 'init', 'create'],
     explain:

@@ -77,7 +77,7 @@ describe('help', () => {
       const own = flagNames.filter((name) =>
         (declaration(name).commands as readonly string[]).includes(topic),
       );
-      const shown = [...stdout.matchAll(/^ {2}--([a-z-]+).*\(default: .+\)$/gm)].map(([, name]) => name);
+      const shown = [...stdout.matchAll(/^ {2}--([a-z\d-]+).*\(default: .+\)$/gm)].map(([, name]) => name);
       assert.deepEqual(shown.toSorted(), own.toSorted());
       for (const [exit] of commandTexts[topic].statuses)
         assert.match(stdout, new RegExp(`^ {2}${exit}: `, 'm'));

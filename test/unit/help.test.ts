@@ -25,7 +25,7 @@ describe('the help of a command', () => {
       assert.match(first, new RegExp(`^Examples?:\\n {2}.*pgcm ${topic}\\b`, 'm'));
       for (const example of examples) assert.ok(first.includes(example));
       assert.ok(options.length <= 7);
-      assert.deepEqual(first.match(/(?<=^ {2}--)[a-z-]+(?=.*\(default: )/gm) ?? [], options);
+      assert.deepEqual(first.match(/(?<=^ {2}--)[a-z\d-]+(?=.*\(default: )/gm) ?? [], options);
       for (const name of options) {
         assert.ok(
           declaration(name).commands.some((command) => command === topic),

@@ -118,7 +118,11 @@ describe('every option has an effect', () => {
       const declared = Object.entries(options)
         .filter(([, option]) => (option.commands as readonly string[]).includes(name))
         .map(([option]) => option)
-        .filter((option) => !readElsewhere.has(option) && without?.test(option) !== true);
+        .filter((option) => !readElsewhere.has(option) && without?.test(option) !== true)
+        // The process that collects the data of the web page reads these two, and only for a viewer.
+        .filter(
+          (option) => name !== 'supervise' || !/^(failover-api-endpoints|health-check-timeout)$/.test(option),
+        );
       assert.ok(
         declared.length > 15,
         `more than 15 options of ${name} must be checked, but only ${declared.length} were found`,

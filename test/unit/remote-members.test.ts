@@ -24,10 +24,11 @@ describe('two supervise processes for one Patroni cluster', () => {
   ): readonly string[] => findings.map(({ weight, kind }) => `${weight} ${kind}`);
 
   it('publish the new primary, and also publish how long an automatic failover may take', async () => {
-    assert.equal(site.topologies.current?.replacedWithin, 35_000);
+    // The first topology can be published before Patroni's settings have been read.
+    await eventually(() => site.topologies.current?.replacedWithin === 35_000);
     site.patroni.promote('pg03');
     await eventually(() => site.route === '10.77.0.13');
-    assert.deepEqual([site.topologies.current.primary.name, site.topologies.current.timeline], ['pg03', 2]);
+    assert.deepEqual([site.topologies.current?.primary.name, site.topologies.current?.timeline], ['pg03', 2]);
   });
 
   it('mark the primary as lost when Patroni has no leader, but leave the route unchanged', async () => {

@@ -37,7 +37,8 @@ export async function ask(
   const [latest, ended] = [new Latest<Coordination | undefined>(undefined), new AbortController()];
   const following = coordinationStore(etcd, config, log).follow((found) => latest.set(found), ended.signal);
   try {
-    for (let [end, shown] = [monotonic() + limit, '']; !signal.aborted; await latest.changed(1_000, signal)) {
+    const end = monotonic() + limit;
+    for (let shown = ''; !signal.aborted; await latest.changed(1_000, signal)) {
       if (monotonic() > end) return undefined;
       if (latest.value === undefined) continue;
       const news = newsOf(latest.value);

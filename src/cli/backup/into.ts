@@ -1,6 +1,7 @@
 import { chown, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import process from 'node:process';
 import { startCopy } from '../../backup/copies.js';
 import { PgBackRest } from '../../backup/pgbackrest.js';
 import { findRoute } from '../../backup/route.js';

@@ -59,7 +59,12 @@ describe('whether a standby can stream from the primary', () => {
   it('if two different timelines have the same number, pgcm notices the difference and refuses to rewind', async () => {
     await disconnect(next);
     await next.promote();
-    await next.ask('INSERT INTO t SELECT -2 FROM generate_series(1, 10000)');
+    // With archive_mode, each shutdown below begins a new segment. `next` must stay ahead, or its position would tell.
+    for (let i = 0; i < 4; i += 1) {
+      await next.ask('INSERT INTO t SELECT -2 FROM generate_series(1, 10000)');
+      await next.ask('SELECT pg_switch_wal()');
+    }
+    await next.ask('INSERT INTO t VALUES (-2)');
     // The promotion above moved `next` from timeline 2 to timeline 3. Now restart `old` as a standby, and promote it
     // too. This creates a second timeline 3, with different content.
     await old.end('SIGINT');

@@ -66,7 +66,7 @@ describe('backups of installed hosts in S3', () => {
     const isVerified = async (): Promise<boolean> =>
       (await pgcm('backup list', 'app1')).includes('The last verified restore');
     await eventually(isVerified, { limit: 240_000, every: 2_000 });
-    assert.match(await untilWell(hosts, 'app1'), /last backup: \d+ \w+ ago/);
+    assert.match(await untilWell(hosts, 'app1'), /^Backups +made \d+.* ago, WAL archived/m);
     for (const host of [...databaseHosts, 'app1']) {
       const seen = await hosts.check(
         host,

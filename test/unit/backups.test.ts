@@ -10,6 +10,7 @@ import { targetFrom, targetText } from '../../src/domain/restore-target.js';
 import { EMPTY_SPEC } from '../../src/domain/spec.js';
 import { PLACEHOLDER } from '../../src/postgres/server/histories.js';
 import { historyName } from '../../src/postgres/server/timeline-history.js';
+import { repositoryRecord } from '../../src/etcd/stores/backup-records.js';
 
 const HOUR = DAY / 24;
 const iso = (time: number) => new Date(time).toISOString();
@@ -152,4 +153,13 @@ describe('the way to a time', () => {
     for (const hour of [0.001, 9])
       await assert.rejects(route(hour), /cannot be restored. The backups reach from/);
   });
+});
+
+it("a stored repository keeps the lines of its CA's certificate", () => {
+  const given = {
+    id: 'a1',
+    options: {},
+    authority: '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n',
+  };
+  assert.deepEqual(repositoryRecord.parse(Buffer.from(repositoryRecord.stored(given)), 'the key'), given);
 });

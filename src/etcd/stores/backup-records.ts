@@ -52,7 +52,10 @@ export const repositoryRecord = new StoredRecord<Repository>(
     options: z
       .record(z.string().regex(/^[a-z0-9-]+$/), line(''))
       .meta({ description: "pgBackRest's options, without `repo1-`. They include secrets." }),
-    authority: text(90_000, "The certificate of the storage's CA. Empty for the system's CAs."),
+    authority: z
+      .string()
+      .max(90_000)
+      .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
   }),
 );
 

@@ -53,6 +53,8 @@ export async function prepareBackups(
 ): Promise<void> {
   await shareFolder(playground, REPOSITORY);
   const nodes = await playground.hosts('postgres');
+  // As on a Debian host, pgcm must be able to change PostgreSQL's configuration.
+  for (const { name } of nodes) await playground.exec(name, ['chown', '-R', 'postgres:', '/etc/postgresql']);
   await Promise.all(nodes.map(({ name }) => playground.kill(name)));
   await Promise.all(nodes.map(({ name }) => playground.start(name)));
   await repairCluster(playground, signal);

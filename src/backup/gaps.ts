@@ -21,8 +21,12 @@ export async function fillGaps(
   const { dataDirectory, binDir, local } = options;
   const { archive, backups } = await tool.inventory(signal);
   const [oldest] = backups;
-  if (archive === undefined || oldest === undefined || timeline === 1) return [];
+  if (timeline === 1) return [];
   const wal = join(dataDirectory, 'pg_wal');
+  const folders = archive && (await tool.list(archive.folder, signal));
+  // The timeline can be older than the repository, and no restore works without its history.
+  if (folders?.has(historyName(timeline)) !== true) await tool.push(join(wal, historyName(timeline)), signal);
+  if (archive === undefined || folders === undefined || oldest === undefined) return [];
   const switches = parseTimelineHistory(
     await readFile(join(wal, historyName(timeline)), 'utf8'),
     timeline,
@@ -39,7 +43,6 @@ export async function fillGaps(
     );
   };
   const listed = new Map<string, readonly string[]>();
-  const folders = await tool.list(archive.folder, signal);
   const missing: string[] = [];
   for (const name of (await readdir(wal)).filter((one) => SEGMENT_NAME.test(one) && isNeeded(one)).sort()) {
     const folder = name.slice(0, 16);

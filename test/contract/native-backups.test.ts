@@ -69,6 +69,7 @@ describe('backups of a native cluster', () => {
     assert.doesNotMatch(JSON.stringify([readable, site.cluster.members.map(({ log }) => log)]), /sesame/);
     assert.match(await site.pgcm(2, 'config', 'set', 'archive_command=true'), /pgcm backup off/);
     marks.push(await site.mark());
+    assert.equal(await site.askCopy('latest'), await site.sql(ROWS));
   });
 
   it('a backup makes way for a failover, and is repeated once', async () => {

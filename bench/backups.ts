@@ -100,6 +100,7 @@ async function measureSize(
   const pgCtl = `${playground.postgres.programs}/pg_ctl -D ${COPY}/data`;
   // Like pgcm, this ends with a server that has replayed the WAL, and accepts writes.
   const plainRestore = `${PGBACKREST} restore --pg1-path=${COPY}/data --archive-mode=off
+    touch ${COPY}/data/postgresql.conf; echo 'local all all trust' >${COPY}/data/pg_hba.conf
     ${pgCtl} start --log ${COPY}/log -o '-p 5499 -c hot_standby=off -c synchronous_standby_names= -c primary_conninfo='
     until ${playground.postgres.programs}/pg_isready -q -p 5499; do sleep 0.05; done`;
   const backup = await compare('backup', ['pgcm backup now --full', `${PGBACKREST} backup --type=full`], ':');

@@ -1,7 +1,7 @@
 import { statfs } from 'node:fs/promises';
 import type { Backup, BackupPolicy, BackupStore } from '../domain/backup.js';
 import type { Milliseconds } from '../domain/time.js';
-import { textOf, withConnection, type Row } from '../postgres/client/connection.js';
+import { textOf, withConnection, WRITTEN_TIMELINE, type Row } from '../postgres/client/connection.js';
 import { resolved } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { quoteText } from '../postgres/server/settings.js';
@@ -15,6 +15,7 @@ import { gigabytes } from './room.js';
 import { Tasks, type TaskParts } from './tasks.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
+const CHECKPOINT_LIMIT: Milliseconds = 3_600_000;
 
 /** All that a member does with the repository. Only a cluster with backups loads this code. */
 export class LocalBackups {
@@ -83,6 +84,10 @@ export class LocalBackups {
 
   /** @returns the label of the new backup */
   async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<string> {
+    // pgBackRest refuses a new primary until its first checkpoint has ended, and PostgreSQL spreads that one.
+    const outdated = `SELECT FROM pg_control_checkpoint() WHERE timeline_id <> ${WRITTEN_TIMELINE}`;
+    if ((await this.#ask(outdated, signal)).length > 0)
+      await this.#ask('CHECKPOINT', signal, CHECKPOINT_LIMIT);
     await this.#tool.backUp(isFull, onPercent, signal);
     return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
   }
@@ -106,8 +111,8 @@ export class LocalBackups {
       : `${scratch}/pgcm-verify-${member}`;
   }
 
-  #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {
+  #ask(sql: string, signal: AbortSignal, limit = FLUSH_LIMIT): Promise<readonly Row[]> {
     const { local } = this.#options;
-    return withConnection(local, FLUSH_LIMIT, signal, (connection) => connection.query(sql));
+    return withConnection(local, limit, signal, (connection) => connection.query(sql));
   }
 }

@@ -101,7 +101,9 @@ describe('backups of installed hosts in S3', () => {
     });
     await mark();
     for (const [i, { time, rows: expected }] of marks.entries()) {
-      const said = await pgcm(`restore --to '${time}' --into /var/tmp/old${i}`, other);
+      // A scope outlives its command, like a login session. The unit of `hosts.check` would take the server with it.
+      const restore = `systemd-run --scope pgcm restore --to '${time}' --into /var/tmp/old${i}`;
+      const said = await hosts.check(other, restore, patient);
       assert.equal(await asPostgres(other, ROWS, `/var/tmp/old${i}`), expected, time);
       await hosts.check(other, `cd / && ${/^Afterwards: +(.*)$/m.exec(said)?.[1] ?? 'false'}`);
     }

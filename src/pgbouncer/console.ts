@@ -99,19 +99,22 @@ export class PgBouncer implements Bouncer {
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
     const isLoggingIn = (pool: Row): boolean => this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
+    await this.#untilNone('SHOW POOLS', isLoggingIn, signal);
+  }
+
+  async #untilNone(command: string, isLogin: (row: Row) => boolean, signal: AbortSignal): Promise<void> {
     try {
       await runWithDeadline(
         'waiting for logins',
         this.#options.loginWait ?? LOGIN_WAIT,
         signal,
         async (on) => {
-          while ((await this.#console.ask('SHOW POOLS', on)).some(isLoggingIn))
-            await sleep(LOGIN_CHECK_INTERVAL, on);
+          while ((await this.#console.ask(command, on)).some(isLogin)) await sleep(LOGIN_CHECK_INTERVAL, on);
         },
       );
     } catch (error) {
-      // A slow login must not prevent the pause. If the admin console is down, the PAUSE that follows will fail and
-      // report the error.
+      // A slow login must not prevent the command that follows. If the admin console is down, that command will fail
+      // and report the error.
       if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
     }
   }
@@ -177,6 +180,10 @@ export class PgBouncer implements Bouncer {
   }
 
   async reload(signal: AbortSignal): Promise<void> {
+    // RELOAD frees the TLS settings that a handshake with PostgreSQL still reads, and PgBouncer can then crash. A login
+    // to a lost primary has no TLS yet, so it does not delay a failover.
+    const isShakingHands = (server: Row): boolean => server['state'] === 'new' && Boolean(server['tls']);
+    await this.#untilNone('SHOW SERVERS', isShakingHands, signal);
     await this.#console.ask('RELOAD', signal);
   }
 

@@ -32,6 +32,9 @@ const queries = dashboard.panels.flatMap(({ title, targets = [] }) =>
   targets.map((one) => ({ title, ...one })),
 );
 
+/** The members share one machine, so each has its own paths in archive_command. */
+const ALWAYS = ['PgcmSettingsDiffer'];
+
 describe('the dashboard and the alerts, with a Prometheus that scrapes a real cluster', () => {
   let monitored: MonitoredCluster, prometheus: ServerProcess, url: string;
   const folder = serverFolder('prometheus', '/dev/shm');
@@ -117,7 +120,7 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
     );
     await becomes(['1', '1', '2'], () => values('Roles'));
     await becomes(['1'], () => values('Standbys that can take over'));
-    await becomes([], alerts);
+    await becomes(ALWAYS, alerts);
     const { groups } = await ask<{ groups: readonly { rules: readonly { health: string }[] }[] }>('rules');
     assert.deepEqual([...new Set(groups.flatMap(({ rules }) => rules.map(({ health }) => health)))], ['ok']);
   });
@@ -125,6 +128,6 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
   it('shows the loss of the primary, and raises the alerts for it', async () => {
     await (await monitored.cluster.primary()).crash();
     await becomes(['1'], () => values('Daemons down'));
-    await becomes(['PgcmDown', 'PgcmFailover'], alerts);
+    await becomes(['PgcmDown', 'PgcmFailover', ...ALWAYS], alerts);
   });
 });

@@ -16,6 +16,8 @@ const STANZA = '--stanza=pgcm';
 
 /** For a command that reads or writes a few small files. */
 const SHORT: Milliseconds = 45_000;
+/** pgBackRest names the cause only after its last attempt, and by default it tries for longer than SHORT. */
+const GIVE_UP_SOON = '--io-timeout=8';
 const LONG: Milliseconds = 7 * 24 * 3_600_000;
 
 /** A backup, with the place in the WAL from which it is consistent. */
@@ -218,7 +220,12 @@ export class PgBackRest {
       `PATH=${env['PATH'] ?? '/usr/bin'}`,
       `${DATA_DIRECTORY_VARIABLE}=${data}`,
     ];
-    const result = await exec('env', [...environment, 'pgbackrest', `--config=${this.#file}`, ...args], {
+    const program = [
+      'pgbackrest',
+      `--config=${this.#file}`,
+      ...(how.timeout === undefined ? [GIVE_UP_SOON] : []),
+    ];
+    const result = await exec('env', [...environment, ...program, ...args], {
       timeout: SHORT,
       what: `pgBackRest on ${this.#options.member} tried to ${what}`,
       ...how,
